@@ -180,7 +180,7 @@ With -v the number of stored documents is reported.
                                  what to do if the _id exists: report it, keep the stored document,
                                  replace it, or set only the fields that the new one has
   --keep-metadata                keep _version, _created_at and _updated_at of documents that have
-                                 all of them; needs the right 'admin'
+                                 all of them; needs the permission 'admin'
   --sort                         sort by _id first: faster for a large file with random ids
   --skip N                       leave out the first N documents, to continue an import
   --stop-on-error                stop after the first batch with a failure
@@ -559,8 +559,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     topic(
         "snapshot",
         "snapshot COMMAND",
-        "run a query or an export that sees one moment over all shards",
-        "Without it, a query on a cluster sees each shard at a moment of its own, and so it can see \
+        "run a query or an export that sees a consistent snapshot of all shards",
+        "Without it, a query on a cluster sees a separate snapshot of each shard, and so it can see \
          a part of a transaction. COMMAND is count, describe, distinct, export, from, group, query \
          or readall.\n\n  \
          snapshot group 'lambda d: 0' sum 'lambda d: d[\"balance\"]'\n  snapshot export bank.ndjson",
@@ -570,10 +570,10 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "backup DIR | verify DIR [number=N] [in=SCRATCH] [check DATABASE LAMBDA] | prune DIR \
          [keep=N] [older_than=AGE] [--yes]",
         "write a backup of all databases to a directory, verify one, or remove old ones",
-        "The database serves meanwhile. Each shard is saved as it was at one moment. The directory \
+        "The database serves meanwhile. Each shard is saved from a snapshot. The directory \
          can have earlier backups of the same cluster: then only documents in changed or damaged \
          blocks are written. A backup that was interrupted continues when the command is repeated. \
-         It needs the right 'read' for all databases. Without the right 'cluster' it has no users, \
+         It needs the permission 'read' for all databases. Without the permission 'cluster' it has no users, \
          and is partial.\n\n\
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
@@ -591,7 +591,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "restore the newest backup of a directory, or backup N: all databases, or only some",
         "The databases must not exist yet. The cluster can have any number of nodes and shards. \
          Documents keep their versions and times. Users that are missing are added, unless you name \
-         databases. It needs the right 'admin' for all databases, or for the only one you name. \
+         databases. It needs the permission 'admin' for all databases, or for the only one you name. \
          A restore that was interrupted continues when the command is repeated. \
          --abandon ends it instead, and deletes the databases that it has created.\n\n  \
          restore /backups/films\n  restore /backups/films number=3 films\n  restore --abandon",
@@ -625,7 +625,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     topic(
         "upgrade",
         "upgrade finish [--yes]",
-        "close the way back from an upgrade that is held",
+        "finish an upgrade that is held; there is no rollback afterwards",
         "Masters with --hold-upgrade keep the data readable for the earlier release. This command \
          ends that permanently, and the new features become available. It is refused while a node \
          has the earlier release or does not answer.\n\n  upgrade finish --yes",
@@ -652,11 +652,11 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "user",
-        "user create NAME [RIGHT ...] | list | passwd NAME | grant NAME RIGHT | revoke NAME RIGHT | delete NAME [--yes] | token create USER NAME [ttl=720h] | token revoke USER NAME | require on|off",
+        "user create NAME [PERMISSION ...] | list | passwd NAME | grant NAME PERMISSION | revoke NAME PERMISSION | delete NAME [--yes] | token create USER NAME [ttl=720h] | token revoke USER NAME | require on|off",
         "manage the users of a cluster, what they may do, and the tokens of programs",
-        "A RIGHT is read, write or admin for all databases, read:NAME for a single one, or cluster \
+        "A PERMISSION is read, write or admin for all databases, read:NAME for a single one, or cluster \
          for nodes and users. 'create' and 'passwd' ask for the password, or read it from \
-         PSDB_NEW_PASSWORD or password_file=FILE. A token has the rights of its user and is shown \
+         PSDB_NEW_PASSWORD or password_file=FILE. A token has the permissions of its user and is shown \
          only once. After 'require on', requests without a user are refused.\n\n  \
          user create ada write:films\n  user token create ada nightly ttl=24h",
     ),
@@ -672,7 +672,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "console",
         "console [--port N]",
         "look at the data and the cluster in a browser",
-        "It listens on 127.0.0.1, and prints a link with a secret that has all your rights. The \
+        "It listens on 127.0.0.1, and prints a link with a secret that has all your permissions. The \
          shell goes on beside it; as a single command it ends with Ctrl-C.\n\n  \
          console\n  console --port 8080",
     ),

@@ -34,7 +34,7 @@ pub(crate) enum RoleArguments {
     Init(InitArguments),
     /// Renews the certificates that `init` or `certs` has made, with the same hosts and keys.
     Renew(RenewArguments),
-    /// Makes an authority, and certificates of nodes and clients.
+    /// Makes a CA, and certificates of nodes and clients.
     Certs(CertsArguments),
     /// Makes a stopped master the only one, after most masters were lost permanently.
     Recover(RecoverArguments),
@@ -132,7 +132,7 @@ pub(crate) struct Values {
     /// Joins an existing cluster: waits until the master is added to it (master).
     #[arg(long, num_args = 0, default_missing_value = "true")]
     pub(crate) join: Option<bool>,
-    /// Keeps the way back to the earlier release open until `psdb upgrade finish` (master).
+    /// Allows a rollback to the earlier release until `psdb upgrade finish` (master).
     #[arg(long, num_args = 0, default_missing_value = "true", env = "PSDB_HOLD_UPGRADE")]
     pub(crate) hold_upgrade: Option<bool>,
     /// The peer addresses of the masters (worker), or the number of masters (dev).
@@ -181,16 +181,16 @@ pub(crate) struct Values {
     /// The private key of the certificate, in PEM.
     #[arg(long, value_name = "FILE", env = "PSDB_KEY")]
     pub(crate) key: Option<PathBuf>,
-    /// The certificate that clients see instead of --cert, such as one of a public authority.
+    /// The certificate that clients see instead of --cert, such as one of a public CA.
     #[arg(long, value_name = "FILE", env = "PSDB_LISTEN_CERT")]
     pub(crate) listen_cert: Option<PathBuf>,
     /// The private key of that certificate, in PEM.
     #[arg(long, value_name = "FILE", env = "PSDB_LISTEN_KEY")]
     pub(crate) listen_key: Option<PathBuf>,
-    /// The authority of the nodes' certificates; that of --client-ca (master, worker).
+    /// The CA of the nodes' certificates; that of --client-ca (master, worker).
     #[arg(long, value_name = "FILE", env = "PSDB_CA")]
     pub(crate) ca: Option<PathBuf>,
-    /// The authority of clients' certificates. With this option every client needs one.
+    /// The CA of clients' certificates. With this option every client needs one.
     #[arg(long, value_name = "FILE", env = "PSDB_CLIENT_CA")]
     pub(crate) client_ca: Option<PathBuf>,
     /// Whether connections without TLS are served too: 'optional' is for the time in which a

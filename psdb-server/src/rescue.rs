@@ -79,7 +79,7 @@ Its last change is of {time}. It knows:
   workers    {workers}
   users      {users} ({required})
 Documents, indexes and the places of replicas are kept. Later changes of these may be lost:
-  - users, passwords, rights and tokens: those that were revoked are valid again
+  - users, passwords, permissions and tokens: those that were revoked are valid again
   - 'user require on': if users are NOT required above, requests without a user are served
   - locks: a holder may lose its lock; new fencing tokens are higher than all earlier ones
   - names of databases: a database that this master does not know is called recovered-ID
@@ -103,7 +103,7 @@ pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), ExitError
         let all = rules.users.keys().map(String::as_str);
         let known = listed(all.filter(|user| rules.allows(user, Need::Cluster)));
         return Err(ExitError::usage(format!(
-            "master '{name}' knows no user '{user}'; these have the right 'cluster': {known}"
+            "master '{name}' knows no user '{user}'; these have the permission 'cluster': {known}"
         )));
     };
 
@@ -111,7 +111,7 @@ pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), ExitError
     let tokens = listed(tokens.map(|token| token.name.as_str()));
     println!(
         "User '{user}' gets a new password at the next start of master '{name}'.
-Its old password is lost, and its logins end. Its rights stay, and so do its tokens: {tokens}"
+Its old password is lost, and its logins end. Its permissions stay, and so do its tokens: {tokens}"
     );
     confirm(arguments.yes)?;
 

@@ -253,7 +253,7 @@ fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, ExitErro
     let ca = ca.or_else(|| client_ca.clone());
     if has_peers && ca.is_none() {
         return Err(ExitError::usage(
-            "--ca is missing: nodes accept each other by the authority of their certificates",
+            "--ca is missing: nodes accept each other by the CA of their certificates",
         ));
     }
     Ok(Some(TlsSettings {

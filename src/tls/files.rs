@@ -86,7 +86,7 @@ pub fn system_authorities() -> Result<RootCertStore, String> {
     // Systems may have old certificates that cannot be used; the others are enough.
     let _added = authorities.add_parsable_certificates(found.certs);
     if authorities.is_empty() {
-        return Err("this system has no authorities; name the file with that of the cluster".into());
+        return Err("this system has no CAs; name the file with that of the cluster".into());
     }
     Ok(authorities)
 }

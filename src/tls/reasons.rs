@@ -61,7 +61,7 @@ pub fn explain_certificate(error: &CertificateError) -> String {
         }
         // Two CAs may have the same name, and then only the signature is wrong.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is not from an authority that this side trusts".into()
+            "its certificate is not from a CA that this side trusts".into()
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its certificate is for another purpose: a node's needs serverAuth and clientAuth"
@@ -76,7 +76,7 @@ pub fn explain_certificate(error: &CertificateError) -> String {
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
             "its certificate is signed with a curve or an algorithm that is not supported: the \
-             key of an authority must be {SUPPORTED}"
+             key of a CA must be {SUPPORTED}"
         ),
         error => format!("its certificate is not valid: {error}"),
     }
@@ -85,7 +85,7 @@ pub fn explain_certificate(error: &CertificateError) -> String {
 fn explain_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateExpired => "this side's certificate has expired".into(),
-        AlertDescription::UnknownCA => "it does not trust the authority of this side".into(),
+        AlertDescription::UnknownCA => "it does not trust the CA of this side".into(),
         AlertDescription::CertificateRequired => "it needs a certificate of this side".into(),
         AlertDescription::BadCertificate => "it does not accept this side's certificate".into(),
         AlertDescription::ProtocolVersion => "it has another version of TLS".into(),

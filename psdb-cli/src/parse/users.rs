@@ -68,7 +68,7 @@ impl Parser<'_> {
     }
 
     fn right(&mut self) -> Parsed<Right> {
-        right(&self.word("a right, such as read:films")?)
+        right(&self.word("a permission, such as read:films")?)
     }
 
     fn token(&mut self) -> Parsed<User> {

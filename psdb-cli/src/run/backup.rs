@@ -21,7 +21,7 @@ use crate::output::{Json, Output};
 
 /// What all answers about a partial backup end with.
 const PARTIAL: &str =
-    "; the backup is partial: without users, since saving them needs the right 'cluster'";
+    "; the backup is partial: without users, since saving them needs the permission 'cluster'";
 
 impl Runner {
     pub(super) async fn backup(&mut self, backup: Backup) -> Done {

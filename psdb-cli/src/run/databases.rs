@@ -80,7 +80,7 @@ impl Runner {
         let named: Vec<_> =
             rights.iter().map(|(user, right)| format!("{right} of {user}")).collect();
         let text = format!(
-            "{text}; rights on its name remain, and apply to a new database of this name: {}",
+            "{text}; permissions on its name remain, and apply to a new database of this name: {}",
             named.join(", ")
         );
         let objects = rights.iter().map(|(user, right)| {

@@ -77,7 +77,7 @@ impl Runner {
                 "a transaction is open already"
             }
             Command::Commit => return Ok(()),
-            Command::Stale(..) => "a transaction reads one moment, so it has no stale reads",
+            Command::Stale(..) => "a transaction reads one snapshot, so it has no stale reads",
             _ if command.writes_documents() => match kind {
                 Kind::Writing { .. } => return Ok(()),
                 Kind::ReadOnly | Kind::OneCommand => "this transaction is read only",

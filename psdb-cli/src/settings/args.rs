@@ -155,7 +155,7 @@ fn after_help() -> String {
 /// The help of `--timeout`.
 fn timeout_help() -> String {
     let seconds = psdb::ConnectOptions::default().client.timeout.as_secs();
-    format!("The time limit of one request, such as 500ms, 5s or 2m; the default is {seconds}s")
+    format!("The timeout of one request, such as 500ms, 5s or 2m; the default is {seconds}s")
 }
 
 #[cfg(test)]

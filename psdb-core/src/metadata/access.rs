@@ -103,7 +103,9 @@ fn apply(rules: &mut AccessRules, time: Timestamp, change: AccessChange) -> Resu
         }
         AccessChange::Revoke { name, right } => {
             if !user(rules, &name)?.rights.remove(&right) {
-                return Err(invalid(format!("user '{name}' does not have the right '{right}'")));
+                return Err(invalid(format!(
+                    "user '{name}' does not have the permission '{right}'"
+                )));
             }
         }
         AccessChange::DeleteUser { name } => {

@@ -172,9 +172,9 @@ impl Locks {
             None => {}
         }
 
-        let queue = format!("claims in the queue of lock '{name}'");
+        let queue = format!("requests in the queue of lock '{name}'");
         check_limit(&queue, record.queue.len(), Limits::LOCK_QUEUE)?;
-        check_limit("claims waiting for locks", self.waiting, Limits::LOCK_CLAIMS)?;
+        check_limit("requests waiting for locks", self.waiting, Limits::LOCK_CLAIMS)?;
 
         let ahead = record.queue.len() as u64;
         record.queue.push(new);

@@ -129,10 +129,10 @@ kinds! {
             "start all replicas of that group, so that a majority decides; if all of them run, \
              make a backup and see docs/recovery.md",
         UpgradeHeld "upgrade_held", "it holds the upgrade":
-            "when all nodes run well with the new release, close the way back with 'upgrade \
+            "when all nodes run well with the new release, end the hold with 'upgrade \
              finish'",
         OldRelease "old_release", "its release is older than":
-            "the way back from the upgrade is closed: start it with the new program",
+            "the upgrade is finished, so there is no rollback: start it with the new program",
         OpenPort "open_port", "others can use port":
             "give the node a certificate and the cluster users, or bind the port to loopback",
         Certificate "certificate", "a certificate in":

@@ -285,7 +285,7 @@ async fn rules(cluster: &Cluster) -> AccessRules {
     rules.expect("the masters answer").unwrap_or_default()
 }
 
-/// A new cluster gets the users with their passwords, rights and tokens, and refuses requests
+/// A new cluster gets the users with their passwords, permissions and tokens, and refuses requests
 /// without a user as the old one did. A cluster that has users keeps them and its setting.
 #[tokio::test(start_paused = true)]
 async fn users_are_saved_and_restored() {

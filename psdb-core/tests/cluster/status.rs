@@ -153,7 +153,7 @@ async fn a_replica_that_cannot_run_is_named_and_may_be_moved_away() {
     let at_risk = Problem::ShardsAtRisk { shards: vec![shard.shard] };
     eventually(&cluster, "the problem", || async {
         let problems = status(&cluster).await.problems;
-        let is_damage = |it: &Problem| it.to_string().contains("not rebuilt: no whole replica");
+        let is_damage = |it: &Problem| it.to_string().contains("not rebuilt: no healthy replica");
         problems.contains(&unusable)
             && problems.contains(&at_risk)
             && problems.iter().any(is_damage)

@@ -133,7 +133,7 @@ class Client(Scope):
         return self._run(call, imported)
 
     def backup(self, directory: Path) -> BackupReport:
-        """Adds a backup of all databases at one moment to a directory, while others write."""
+        """Adds a consistent backup of all databases to a directory, while others write."""
         return self._run(_native.Files(self._client).backup(directory))
 
     def restore(

@@ -419,7 +419,7 @@ class Database(Generic[T]):
         return self._with(self._client.stale_ok(max_age))
 
     def at_one_moment(self) -> Database[T]:
-        """Returns this database, whose queries show one moment over all shards of a cluster."""
+        """Returns this database, whose queries read a consistent snapshot of all shards."""
         return self._with(self._client.at_one_moment())
 
     # Indexes and constraints

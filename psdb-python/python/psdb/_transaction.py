@@ -42,7 +42,7 @@ class Scope:
 
 
 class Transaction(Scope):
-    """Reads and writes that happen at one moment, or not at all.
+    """Reads and writes that are applied atomically.
 
     Only `tx[name]` and `database.within(tx)` are inside it. A `with` block commits it at its end,
     and aborts it after an exception.
@@ -88,7 +88,7 @@ class Transaction(Scope):
 
 
 class Snapshot(Scope):
-    """Some databases as they were at one moment. It only reads, and has no time limit.
+    """A consistent snapshot of some databases. It only reads, and has no timeout.
 
     The shards keep what it sees until it is closed and its databases are dropped.
     """

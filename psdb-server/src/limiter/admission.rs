@@ -56,7 +56,7 @@ impl RequestLimits {
         RequestLimits {
             others: Limit::new("this node", per_kind),
             queries: Limit::new("this node (queries)", per_kind),
-            claims: Limit::new("this node (claims to locks)", claims),
+            claims: Limit::new("this node (lock requests)", claims),
             feeds: Limit::new("this node (feeds)", per_kind),
         }
     }

@@ -161,7 +161,7 @@ pub(super) fn write(sample: &MetricsSample, counts: &NodeCounters, uptime: Durat
     let help = "How many ports of this process others can use without TLS or without a user.";
     page.single("psdb_unprotected_ports", MetricKind::Gauge, help, sample.unprotected_ports);
     if let Some((expiry, renewal)) = sample.certificate_expiry {
-        let help = "When the first certificate of this node or of its authorities expires.";
+        let help = "When the first certificate of this node or of its CAs expires.";
         page.single("psdb_certificate_expiry_timestamp_seconds", MetricKind::Gauge, help, expiry);
         let help = "When the first of these certificates is due for renewal.";
         page.single("psdb_certificate_renewal_timestamp_seconds", MetricKind::Gauge, help, renewal);
@@ -262,7 +262,7 @@ fn write_repairs(page: &mut Exposition, sample: &MetricsSample) {
             page.sample(name, &[("node", node)], value(figures));
         }
     };
-    count("psdb_repairs_total", "Damaged page files that became whole again.", |it| it.repaired);
+    count("psdb_repairs_total", "Damaged page files that were repaired.", |it| it.repaired);
     count("psdb_scrubs_total", "Page files that a scrub has read to their end.", |it| it.scrubs);
     count("psdb_scrubbed_pages_total", "Pages that scrubs have read.", |it| it.scrubbed_pages);
 }

@@ -94,14 +94,14 @@ impl CertificateAuthority {
             (false, false) => create(&certificate_file, &key_file)?,
             (true, false) => {
                 return Err(ExitError::configuration(format!(
-                    "{shown} has the authority {CERTIFICATE_FILE}, but not its key {KEY_FILE}; put \
-                     the key back, or choose another directory for a new authority"
+                    "{shown} has the CA {CERTIFICATE_FILE}, but not its key {KEY_FILE}; put \
+                     the key back, or choose another directory for a new CA"
                 )));
             }
             (false, true) => {
                 return Err(ExitError::configuration(format!(
-                    "{shown} has the key {KEY_FILE}, but not its authority {CERTIFICATE_FILE}; copy \
-                     it from a node, or choose another directory for a new authority"
+                    "{shown} has the key {KEY_FILE}, but not its CA {CERTIFICATE_FILE}; copy \
+                     it from a node, or choose another directory for a new CA"
                 )));
             }
         }
@@ -136,7 +136,7 @@ impl CertificateAuthority {
             .ok_or_else(|| format!("the key in {shown_key} does not belong to {shown}"))?;
         if !certificate.may_sign {
             return Err(format!(
-                "{shown} may not sign certificates; an authority needs CA:TRUE, and keyCertSign if \
+                "{shown} may not sign certificates; a CA needs CA:TRUE, and keyCertSign if \
                  it has a key usage"
             ));
         }
@@ -161,7 +161,7 @@ impl CertificateAuthority {
         let left = seconds.div_ceil(Duration::from_hours(24).as_secs());
         (left < u64::from(days)).then(|| {
             format!(
-                "Warning: the authority ({CERTIFICATE_FILE}) expires within {left} days, before \
+                "Warning: the CA ({CERTIFICATE_FILE}) expires within {left} days, before \
                  these certificates. Clients may refuse them from then on.\n"
             )
         })

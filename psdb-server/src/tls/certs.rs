@@ -129,7 +129,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, ExitError> {
         Some(names) => format!("certificates for {names}, valid for {days} days"),
         None => "no new certificate".to_owned(),
     };
-    let mut text = format!("{} has the authority (ca.pem) and {made}\n", directory.display());
+    let mut text = format!("{} has the CA (ca.pem) and {made}\n", directory.display());
     if let Some(names) = replaced {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "The keys of {names} are replaced: copy each with its certificate.");

@@ -38,7 +38,7 @@ impl TlsCheck {
         let refuse = |reason: String| Some(Error::Unauthenticated { reason });
         let Some(caller) = caller.filter(|caller| caller.is_encrypted) else {
             let advice = match callers {
-                Callers::Clients => "connect with psdbs:// and the authority of the cluster",
+                Callers::Clients => "connect with psdbs:// and the CA of the cluster",
                 Callers::Nodes => "start the node with --cert, --key and --ca",
             };
             return is_required.then(|| Error::Unauthenticated {

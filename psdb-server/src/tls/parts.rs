@@ -32,7 +32,7 @@ use super::expiry::CertificateExpiry;
 use super::keys::TlsSettings;
 
 /// Public CAs issue neither `clientAuth` nor URIs.
-const ADVICE: &str = " (a certificate of a public authority belongs in --listen-cert)";
+const ADVICE: &str = " (a certificate of a public CA belongs in --listen-cert)";
 
 /// Files that are replaced together.
 pub(super) trait TlsFiles: Sized {

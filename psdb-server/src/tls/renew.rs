@@ -39,7 +39,7 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, ExitError> {
     let places = [directory.join(init::CA_DIRECTORY), directory.clone()];
     let place = places.iter().find(|place| place.join(CERTIFICATE_FILE).exists());
     let place = place.ok_or_else(|| {
-        ExitError::usage(format!("{shown} has no authority; name the directory of init or certs"))
+        ExitError::usage(format!("{shown} has no CA; name the directory of init or certs"))
     })?;
     let ca = CertificateAuthority::open(place)?;
     let directories = match init::cluster_of(place) {
@@ -55,7 +55,7 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, ExitError> {
             let Some((old, is_alone)) = first_certificate(&file)? else { continue };
             if !ca.has_signed(&old) {
                 skipped.push(format!(
-                    "Not renewed: {} is not a node or client of this authority.\n",
+                    "Not renewed: {} is not a node or client of this CA.\n",
                     file.display()
                 ));
             } else if is_alone {

@@ -45,7 +45,7 @@ async fn client(served: &Served, user: usize) -> Client {
 }
 
 async fn change_right(served: &Served, change: AccessChange) {
-    client(served, 4).await.change_access(change).await.expect("it has the right 'cluster'");
+    client(served, 4).await.change_access(change).await.expect("it has the permission 'cluster'");
 }
 
 /// Reads a stream to its end, and returns its code.

@@ -199,7 +199,7 @@ async fn the_administrator_of_a_database_restores_it() {
     for (user, names) in [(&single, &[][..]), (&single, &["films"]), (&writer, &["notes"])] {
         let refusal = user.restore_from(&saved).databases(names.iter().copied()).await;
         let refusal = refusal.expect_err("it lacks a right").to_string();
-        assert!(refusal.contains("needs the right 'admin"), "{names:?}: {refusal}");
+        assert!(refusal.contains("needs the permission 'admin"), "{names:?}: {refusal}");
     }
 
     lose_documents(&broken);

@@ -88,7 +88,7 @@ async fn every_refusal_says_what_to_do() {
         (
             "a client of another authority",
             ask_with_tls(clients, &ca, Some((&others, "client"))).await,
-            "not from an authority",
+            "not from a CA",
         ),
         ("a client at nodes' port", ask_with_tls(peers, &ca, own).await, "nodes only"),
     ];
@@ -102,7 +102,7 @@ async fn every_refusal_says_what_to_do() {
         (
             "a node of another authority",
             ask_with_tls(clients, &others.path("ca.pem"), own).await,
-            "not from an authority",
+            "not from a CA",
         ),
         ("a node without TLS", ask_with_tls(&plain.clients["m1"], &ca, own).await, "without TLS"),
         (
@@ -185,7 +185,7 @@ async fn a_node_with_a_wrong_certificate_does_not_start() {
         (certificates.flags("late"), "has expired"),
         (certificates.flags("old"), "X.509 version 1"),
         (certificates.flags("missing"), "missing.pem"),
-        (foreign, "not from an authority"),
+        (foreign, "not from a CA"),
         (mixed, "does not belong to"),
     ] {
         let words = format!(

@@ -88,7 +88,7 @@ impl Node {
         } else {
             AccessChange::Revoke { name, right }
         };
-        self.operator.change_access(change).await.expect("it has the right 'cluster'");
+        self.operator.change_access(change).await.expect("it has the permission 'cluster'");
     }
 }
 

@@ -40,7 +40,7 @@ impl Node {
         let root = root.expect("the token is valid");
         let right = Right::parse("admin").expect("a right");
         let grant = AccessChange::Grant { name: "user4".into(), right };
-        root.change_access(grant).await.expect("it has the right 'cluster'");
+        root.change_access(grant).await.expect("it has the permission 'cluster'");
 
         let films = vec![
             json!({"_id": "a", "by": "ozu", "n": 1, "tags": ["x", "y"]}),
@@ -68,7 +68,7 @@ impl Node {
         } else {
             AccessChange::Revoke { name, right }
         };
-        self.root.change_access(change).await.expect("it has the right 'cluster'");
+        self.root.change_access(change).await.expect("it has the permission 'cluster'");
     }
 
     fn request<T>(&self, message: T) -> Request<T> {

@@ -180,7 +180,7 @@ impl Lock {
         if let Err(error) =
             router.command_masters(withdraw, id.owner, deadline, &mut attempts).await
         {
-            tracing::warn!(lock = self.name, %error, "a claim was not withdrawn");
+            tracing::warn!(lock = self.name, %error, "a lock request was not withdrawn");
         }
         Err(refusal)
     }
@@ -226,7 +226,7 @@ impl Lock {
                     if router.has_passed(last_deadline) {
                         return Err(Error::DeadlineExceeded {
                             what: format!(
-                                "lock '{}' (claims that come before: {ahead})",
+                                "lock '{}' (requests that come before: {ahead})",
                                 self.name
                             ),
                             after: self.wait + self.client.timeout,

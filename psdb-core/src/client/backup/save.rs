@@ -256,7 +256,7 @@ impl Backup {
     /// Refuses a backup that would lack documents: while a restore is not complete, and for a
     /// client that may not read all databases. The masters list only those that it may read.
     async fn check_possible(&self) -> Result<()> {
-        let action = "write a backup: that needs the right 'read' for all databases";
+        let action = "write a backup: that needs the permission 'read' for all databases";
         let allowed = UnfinishedRestore::check_may_find_all(&self.client).await;
         allowed.map_err(|error| denied_as(action, error))?;
         match UnfinishedRestore::find(&self.client).await?.first() {

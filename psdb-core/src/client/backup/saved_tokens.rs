@@ -47,7 +47,7 @@ pub(super) async fn continue_above(
         Ok(()) => Ok(()),
         Err(error) if is_ahead => {
             let action = "restore a backup whose fencing tokens are ahead of the masters' clock: \
-                          that needs the right 'admin' for all databases";
+                          that needs the permission 'admin' for all databases";
             Err(denied_as(action, error))
         }
         Err(error) => Err(denied_as(&action_of(single), error)),

@@ -26,7 +26,7 @@ impl fmt::Display for UsersLeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             UsersLeftOut::Embedded => "an embedded database has no users",
-            UsersLeftOut::NotAllowed => "adding users needs the right 'cluster'",
+            UsersLeftOut::NotAllowed => "adding users needs the permission 'cluster'",
         })
     }
 }

@@ -268,7 +268,7 @@ fn one_queue_and_all_queues_together_have_a_limit() {
             assert_eq!(claim(&mut locks, &name), LockAnswer::Queued { ahead });
         }
         let error = refused(claim(&mut locks, &name));
-        let expected = format!("too many claims in the queue of lock '{name}': the limit is 256");
+        let expected = format!("too many requests in the queue of lock '{name}': the limit is 256");
         assert_eq!(error.to_string(), expected);
     }
 
@@ -277,7 +277,7 @@ fn one_queue_and_all_queues_together_have_a_limit() {
         assert!(matches!(claim(&mut locks, "last"), LockAnswer::Queued { .. }));
     }
     let error = refused(claim(&mut locks, "last"));
-    assert_eq!(error.to_string(), "too many claims waiting for locks: the limit is 10000");
+    assert_eq!(error.to_string(), "too many requests waiting for locks: the limit is 10000");
     assert_eq!(error.code(), Code::ResourceExhausted);
     locks.apply(Timestamp(500), LockCommand::Expire);
     assert_eq!(claim(&mut locks, "last"), LockAnswer::Queued { ahead: 0 });

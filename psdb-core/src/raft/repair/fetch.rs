@@ -155,7 +155,7 @@ impl Fetcher<'_> {
     /// Copies the state of the first of these peers that can be a source.
     pub(super) async fn copy(&self, peers: &[Peer], own: Digests, voters: usize) -> Attempt<Copy> {
         self.check_room()?;
-        let mut obstacle = "no whole replica of this release answers".to_owned();
+        let mut obstacle = "no healthy replica of this release answers".to_owned();
         for peer in sources(peers, own, voters) {
             let link = self.links.link(peer.node, peer.address.clone());
             match self.copy_from(&link).await {

@@ -605,7 +605,7 @@ fn left_on_disk(free_bytes: u64, reserve_bytes: u64) -> String {
 /// How an error names a lease, or a place in a queue, that is lost.
 fn lost_lock(name: &str, token: Option<u64>) -> String {
     token.map_or_else(
-        || format!("the claim to lock '{name}' is lost"),
+        || format!("the request for lock '{name}' is lost"),
         |token| format!("lock '{name}' is not held with token {token}"),
     )
 }
