@@ -13,15 +13,11 @@
 
 use std::sync::Arc;
 
-use super::eval::datetime::DateTime;
 use super::index_lambda::holding;
 use crate::codec::ObjectRef;
 use crate::codec::document::ValueRef;
 use crate::codec::entry::Compute;
 use crate::types::{FieldPath, Timestamp, Value};
-
-/// The smallest number that counts as a time.
-const FIRST_MILLIS: u64 = 100_000_000_000;
 
 /// The time at `path`, if there is one.
 pub(crate) fn time_at(path: &FieldPath, document: ObjectRef<'_>) -> Option<Timestamp> {
@@ -32,26 +28,13 @@ pub(crate) fn time_at(path: &FieldPath, document: ObjectRef<'_>) -> Option<Times
     time_in(value?)
 }
 
-impl Timestamp {
-    /// Reads ISO 8601, in UTC unless it has an offset, or milliseconds since 1970 from 10^11 on.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn parse_any(text: &str) -> Option<Timestamp> {
-        let number = text.parse().ok().and_then(|number| time_in(ValueRef::Int(number)));
-        number.or_else(|| time_in(ValueRef::Str(text)))
-    }
-}
-
 fn time_in(value: ValueRef<'_>) -> Option<Timestamp> {
-    let millis = match value {
-        ValueRef::Str(text) => {
-            let time = DateTime::parse(text).filter(|time| time.out_of_range().is_none());
-            return time.map(|time| Timestamp(time.millis_since_1970()));
-        }
-        ValueRef::Int(number) => u64::try_from(number).ok()?,
-        ValueRef::Float(number) => number.ceil() as u64,
-        _ => return None,
-    };
-    (millis >= FIRST_MILLIS).then_some(Timestamp(millis))
+    match value {
+        ValueRef::Str(text) => Timestamp::from_iso(text),
+        ValueRef::Int(number) => Timestamp::from_large(u64::try_from(number).ok()?),
+        ValueRef::Float(number) => Timestamp::from_large(number.ceil() as u64),
+        _ => None,
+    }
 }
 
 /// Computes the values of an index of these times, in milliseconds.

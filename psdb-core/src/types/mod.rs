@@ -4,6 +4,7 @@
 //!
 //! - `ids`: a type for each kind of id, so that a shard cannot be used as a group.
 //! - `timestamp`: milliseconds since 1970 and their RFC 3339 form.
+//! - `date_time`: times on a calendar, as texts have them.
 //! - `value`: JSON values, with Python's equality and ordering. `value_serde`: how serde sees them.
 //! - `field_path`: the path to a field in a document.
 //! - `limits`: limits for documents and names, and their checks.
@@ -14,6 +15,7 @@
 //! **See also:** `codec`, for encodings.
 
 mod counted;
+pub(crate) mod date_time;
 mod error;
 mod feature;
 mod field_path;

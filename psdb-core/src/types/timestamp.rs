@@ -11,12 +11,31 @@
 
 use std::fmt;
 
+use super::date_time::DateTime;
+
 /// Milliseconds since 1970-01-01T00:00:00Z. In a document it is this number. It can also be read
 /// from a text such as `2026-11-22T08:15:30.250Z`, which the times of PSDB's own fields are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
+    /// Reads ISO 8601, in UTC unless it has an offset, or milliseconds since 1970 from 10^11 on.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn parse_any(text: &str) -> Option<Timestamp> {
+        text.parse().ok().and_then(Timestamp::from_large).or_else(|| Timestamp::from_iso(text))
+    }
+
+    /// Reads ISO 8601 as Python does, in UTC unless it has an offset.
+    pub(crate) fn from_iso(text: &str) -> Option<Timestamp> {
+        let time = DateTime::parse(text).filter(|time| time.out_of_range().is_none())?;
+        Some(Timestamp(time.millis_since_1970()))
+    }
+
+    /// These milliseconds, unless they are so few that they are more likely seconds.
+    pub(crate) fn from_large(millis: u64) -> Option<Timestamp> {
+        (millis >= 100_000_000_000).then_some(Timestamp(millis))
+    }
+
     /// Whole milliseconds since 1970.
     pub const fn as_millis(self) -> u64 {
         self.0

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 
 use super::time::{Time, length_of, seconds, too_long};
-use super::{DAY, DateTime, HOUR, SECOND, calendar, offset_out_of_range, strftime, strptime};
+use super::{
+    DAY, DateTime, HOUR, SECOND, calendar, local, offset_out_of_range, plus, strftime, strptime,
+};
 use crate::query::eval::Context;
 use crate::query::eval::arguments::{Given, argument_kind, index_of};
 use crate::query::eval::exception::{Eval, EvalError, raised, refused, type_error, value_error};
@@ -64,8 +66,8 @@ impl<'a> Context<'a> {
                 let offset = offset_of(zone.as_ref())?;
                 let utc = at_timestamp(&seconds.unwrap_or(Object::None), f64::round_ties_even)?;
                 Time::DateTime(match offset {
-                    Some(east) => DateTime { offset, ..utc.plus(east.into())? },
-                    None => utc.local()?,
+                    Some(east) => DateTime { offset, ..plus(&utc, east.into())? },
+                    None => local(utc)?,
                 })
             }
             Builtin::UtcFromTimestamp => {
@@ -138,8 +140,8 @@ impl<'a> Context<'a> {
             Method::AsTimeZone => {
                 let [zone] = given.named("astimezone", ["tz"], 0)?;
                 let east = offset_of(zone.as_ref())?.unwrap_or(0);
-                let from = time.offset.map_or_else(|| time.clone().local().map(|_| 0), Ok)?;
-                let moved = time.plus((-from).into())?.plus(east.into())?;
+                let from = time.offset.map_or_else(|| local(time.clone()).map(|_| 0), Ok)?;
+                let moved = plus(&plus(time, (-from).into())?, east.into())?;
                 Ok(Time::DateTime(DateTime { offset: Some(east), ..moved }).into())
             }
             _ => {
@@ -163,7 +165,7 @@ impl<'a> Context<'a> {
             }
             Method::Timestamp if time.has_offset() => Object::Float(seconds(since_1970.into())?),
             Method::Timestamp => {
-                let fraction = time.clone().local()?.microsecond as f64 / 1e6;
+                let fraction = local(time.clone())?.microsecond as f64 / 1e6;
                 Object::Float(since_1970.div_euclid(SECOND) as f64 + fraction)
             }
             Method::IsoCalendar => {
@@ -341,7 +343,7 @@ fn at_timestamp(seconds: &Object<'_>, round: fn(f64) -> f64) -> Eval<DateTime> {
         return Err(raised("OSError", "[Errno 75] Value too large for defined data type"));
     }
     let of_day = SECOND * seconds.rem_euclid(DAY / SECOND) + microseconds.rem_euclid(SECOND);
-    valid(date)?.plus(of_day.into())
+    plus(&valid(date)?, of_day.into())
 }
 
 /// `isoformat(sep, timespec)`.

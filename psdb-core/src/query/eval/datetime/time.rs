@@ -8,7 +8,7 @@ use num_bigint::BigInt;
 use num_integer::Integer as _;
 use num_traits::{Float, Signed, ToPrimitive};
 
-use super::{DAY, DateTime, HOUR, SECOND, calendar, delta, offset_text};
+use super::{DAY, DateTime, HOUR, SECOND, calendar, delta, offset_text, plus};
 use crate::query::eval::exception::{Eval, EvalError, raised, type_error, value_error};
 use crate::query::eval::object::integer::{Integer, true_quotient};
 use crate::query::eval::object::{Object, Type};
@@ -43,7 +43,7 @@ impl Time {
         Some(match name {
             "timezone.utc" | "datetime.UTC" => Time::Zone(0),
             "datetime.min" => Time::DateTime(first),
-            "datetime.max" => Time::DateTime(last.plus(i128::from(DAY - 1)).ok()?),
+            "datetime.max" => Time::DateTime(plus(&last, i128::from(DAY - 1)).ok()?),
             "date.min" => Time::Date(first),
             "date.max" => Time::Date(last),
             _ => return None,
@@ -106,7 +106,7 @@ impl Time {
     /// Python's `repr`.
     pub(crate) fn repr(&self) -> String {
         match self {
-            Time::DateTime(time) => time.repr(),
+            Time::DateTime(time) => super::repr(time),
             Time::Date(DateTime { year, month, day, .. }) => {
                 format!("datetime.date({year}, {month}, {day})")
             }
@@ -179,11 +179,11 @@ pub(crate) fn binary<'a>(
     let time = match (operator, a.time(), b.time()) {
         (Add | Subtract, Some(Time::DateTime(time)), Some(Delta(length)))
         | (Add, Some(Delta(length)), Some(Time::DateTime(time))) => {
-            time.plus(sign * length).map(Time::DateTime)
+            plus(time, sign * length).map(Time::DateTime)
         }
         (Add | Subtract, Some(Date(date)), Some(Delta(length)))
         | (Add, Some(Delta(length)), Some(Date(date))) => {
-            date.plus(sign * (length - length.rem_euclid(DAY.into()))).map(Date)
+            plus(date, sign * (length - length.rem_euclid(DAY.into()))).map(Date)
         }
         (Subtract, Some(Time::DateTime(a)), Some(Time::DateTime(b)))
         | (Subtract, Some(Date(a)), Some(Date(b))) => {

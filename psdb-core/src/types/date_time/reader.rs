@@ -127,14 +127,14 @@ impl Reader<'_> {
 
 /// Reads the text of a date. As in CPython, what follows it is ignored if the text has the length
 /// of a date.
-pub(super) fn read_date(text: &str) -> Option<DateTime> {
+pub(crate) fn read_date(text: &str) -> Option<DateTime> {
     let mut reader = Reader { rest: text.as_bytes() };
     let [year, month, day] = reader.date(&|reader, _| !reader.rest.is_empty())?;
     matches!(text.len(), 7 | 8 | 10).then(|| DateTime { year, month, day, ..DateTime::at_day(0) })
 }
 
 /// Reads a text. Returns `None` if it is not a time. The parts may be out of range.
-pub(super) fn read(text: &str) -> Option<DateTime> {
+pub(crate) fn read(text: &str) -> Option<DateTime> {
     let mut reader = Reader { rest: text.as_bytes() };
     let [year, month, day] = reader.date(&Reader::has_weekday)?;
     let mut time =

@@ -7,7 +7,7 @@
 const DAYS_IN_400_YEARS: i64 = 146_097;
 
 /// The number of days in a month.
-pub(super) fn days_in(year: i64, month: i64) -> i64 {
+pub(crate) fn days_in(year: i64, month: i64) -> i64 {
     let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     match month {
         2 if leap => 29,
@@ -18,14 +18,14 @@ pub(super) fn days_in(year: i64, month: i64) -> i64 {
 }
 
 /// The number of a day.
-pub(super) fn number([year, month, day]: [i64; 3]) -> i64 {
+pub(crate) fn number([year, month, day]: [i64; 3]) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
     days + (153 * month + 2) / 5 + day - 1
 }
 
 /// The year, month and day for the number of a day.
-pub(super) fn day(number: i64) -> [i64; 3] {
+pub(crate) fn day(number: i64) -> [i64; 3] {
     let era = number.div_euclid(DAYS_IN_400_YEARS);
     let of_era = number.rem_euclid(DAYS_IN_400_YEARS);
 
@@ -39,7 +39,7 @@ pub(super) fn day(number: i64) -> [i64; 3] {
 }
 
 /// The date of a day in an ISO 8601 week. Monday is 1. Returns `None` if the year has no such day.
-pub(super) fn day_of_week(year: i64, week: i64, weekday: i64) -> Option<[i64; 3]> {
+pub(crate) fn day_of_week(year: i64, week: i64, weekday: i64) -> Option<[i64; 3]> {
     // The 4th of January is always in the first week.
     let monday = |year| {
         let fourth = number([year, 1, 4]);
