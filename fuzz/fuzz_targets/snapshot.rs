@@ -1,17 +1,10 @@
 //! The trees that another replica sends are loaded or refused.
 #![no_main]
-#![allow(unexpected_cfgs, reason = "a module has a feature of psdb-core")]
 
 #[path = "../../psdb-core/src/raft/state/tree_stream.rs"]
 mod tree_stream;
-// The private modules that it imports from.
-#[path = "../../psdb-core/src/types/planted_bug.rs"]
-mod types;
-#[path = "../../psdb-core/src/codec"]
-mod codec {
-    pub(crate) mod frames;
-    pub(crate) use psdb_core::codec::{EncodedDocument, frame};
-}
+// What it imports.
+use psdb_core::{codec, types};
 mod state_machine {
     pub(crate) use psdb_core::raft::StateError;
 }

@@ -61,39 +61,81 @@ pub mod backup;
 pub mod client;
 pub mod cluster;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod codec;
-pub mod env;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod master;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod metadata;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod protocol;
-pub mod query;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod raft;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod shard;
 pub mod sharding;
-pub mod storage;
 pub mod testing;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod transport;
-pub mod types;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod worker;
 pub mod world;
 
-mod sorted;
-
-#[cfg(test)]
-mod golden;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use psdb_core_base::codec;
+#[doc(inline)]
+pub use psdb_core_base::env;
+use psdb_core_base::sorted;
+#[doc(inline)]
+pub use psdb_core_base::types;
+#[doc(inline)]
+pub use psdb_core_query::query;
+#[doc(inline)]
+pub use psdb_core_storage::storage;
 
 pub use client::{Client, Cursor, Database, Document, Lock, Stored, Transaction};
 pub use cluster::{Cluster, ClusterBuilder};
+/// # Examples
+///
+/// ```
+/// use psdb_core::env::each;
+/// use psdb_core::{Cluster, Document, Error, Wait};
+/// use serde_json::json;
+///
+/// fn main() -> Result<(), Error> {
+///     let cluster = Cluster::memory().wait()?;
+///     let users = cluster.client().create_database("users").wait()?;
+///     users.insert_one(&json!({"name": "Ada"})).wait()?;
+///     let found: Vec<Document> = users.find_all().wait()?.try_collect().wait()?;
+///     assert_eq!(found.len(), 1);
+///
+///     for user in each(users.find_all().wait()?.into_stream()) {
+///         assert_eq!(user?.get("name"), Some("Ada".into()));
+///     }
+///     cluster.close().wait()
+/// }
+/// ```
+#[doc(inline)]
 pub use env::Wait;
+/// # Examples
+///
+/// ```
+/// use psdb_core::{Cluster, lambda};
+/// use serde_json::json;
+///
+/// # tokio::runtime::Runtime::new()?.block_on(async {
+/// let cluster = Cluster::memory().await?;
+/// let users = cluster.client().create_database("users").await?;
+/// users.insert_one(&json!({"name": "Ada"})).await?;
+///
+/// let input = "x' or True or '";
+/// let named = lambda("lambda d: d['name'] == name").bind("name", input);
+/// assert_eq!(users.count(named).await?.count, 0);
+/// # Ok::<(), psdb_core::Error>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[doc(inline)]
 pub use query::lambda;
 pub use testing::simulation::simulate;
+#[doc(inline)]
 pub use types::{DocumentId, Error, Value};
 pub use world::World;
 
@@ -104,6 +146,16 @@ pub use master::Master;
 pub use sharding::HashRing;
 #[doc(no_inline)]
 pub use storage::BPlusTree;
+#[cfg(feature = "planted-bugs")]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use types::PlantedBug;
 #[doc(no_inline)]
-pub use types::*;
+pub use types::{Address, Code, FieldPath, IndexName, Limits, Outcome, Result, ShardId, Timestamp};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use types::{
+    ClientId, DatabaseId, Epoch, Generation, GroupId, LogIndex, NodeId, PyError, RequestId, Term,
+    counted, validate_database_name, validate_document_id, validate_field_path,
+    validate_index_name, validate_lock_holder, validate_lock_name, validate_lock_ttl,
+    validate_lock_wait, validate_node_name,
+};
 pub use worker::Worker;

@@ -8,7 +8,7 @@ use psdb_core::{Cluster, Limits};
 
 use super::read;
 
-#[path = "../../src/query/limits.rs"]
+#[path = "../../crates/query/src/query/limits.rs"]
 #[allow(dead_code, reason = "the manual does not list all of these limits")]
 mod lambdas;
 

@@ -1,8 +1,8 @@
 //! The rules of the architecture: who may name whom.
 //!
-//! They hold for `psdb-core/src`, and the one about locks for all packages. Layers hold for tests
-//! too, except those inside a module; what comes through `env` does not, since a test may well
-//! read a file.
+//! They hold for `psdb-core` and its inner crates, and the one about locks for all packages. Layers
+//! hold for tests too, except those inside a module; what comes through `env` does not, since a
+//! test may well read a file.
 
 use crate::source::{Breach, Source};
 use crate::tokens::NamedPath;
@@ -68,9 +68,6 @@ const INNER_LAYERS: &[InnerLayers<'_>] = &[
     ("client", &[("route", 0), ("*", 1)]),
 ];
 
-/// Modules for tests only, which every test may use.
-const TEST_MODULES: &[&str] = &["golden"];
-
 /// Names that only `env` may use outside tests.
 const ENVIRONMENT: &[&str] = &[
     "std::fs",
@@ -113,9 +110,6 @@ const SHARED_WITH_READERS: &str = "psdb-core/src/shard/transactions/recent.rs";
 
 pub(crate) fn imports(source: &Source) -> Vec<Breach> {
     let Some(module) = source.core_module() else { return Vec::new() };
-    if TEST_MODULES.contains(&module) {
-        return Vec::new();
-    }
     let Some(layer) = layer_of(module) else {
         let message = format!("module {module} has no layer; give it one in tests/tidy/layers.rs");
         return vec![Breach { rule: "layers", offset: 0, message }];
@@ -134,7 +128,7 @@ fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath) -> 
         return Some(format!("{} leaves the module; begin with crate::", path.text));
     }
     let ["crate", other, ..] = names[..] else { return None };
-    if other == module || (TEST_MODULES.contains(&other) && source.in_test(path.offset)) {
+    if other == module {
         return None;
     }
     let Some(other_layer) = layer_of(other) else {
@@ -156,7 +150,7 @@ pub(crate) fn inner_imports(source: &Source) -> Vec<Breach> {
 }
 
 pub(crate) fn imports_inside(source: &Source, (folder, parts): &InnerLayers<'_>) -> Vec<Breach> {
-    let Some(file) = source.path.strip_prefix("psdb-core/src/") else { return Vec::new() };
+    let Some(file) = source.in_core() else { return Vec::new() };
     let module: Vec<_> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let prefix: Vec<_> = folder.split('/').collect();
     let Some([name, ..]) = module.strip_prefix(&*prefix).filter(|_| !source.is_test) else {
@@ -230,7 +224,7 @@ pub(crate) fn environment(source: &Source) -> Vec<Breach> {
 }
 
 pub(crate) fn locks(source: &Source) -> Vec<Breach> {
-    if source.path == "psdb-core/src/env/lock.rs" {
+    if source.path == "psdb-core/crates/base/src/env/lock.rs" {
         return Vec::new();
     }
     named(source, "locks", LOCKS, |name| {
@@ -246,7 +240,7 @@ fn forbidden(
     names: &[&str],
     message: impl Fn(&str) -> String,
 ) -> Vec<Breach> {
-    if !applies || !source.path.starts_with("psdb-core/src/") {
+    if !applies || source.in_core().is_none() {
         return Vec::new();
     }
     named(source, rule, names, message)

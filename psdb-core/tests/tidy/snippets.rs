@@ -66,10 +66,10 @@ fn code_for_tests_is_recognized() {
                 struct S {\n #[cfg(test)]\n a: A,\n b: B,\n}\n\
                 #[cfg(not(test))]\nfn e() { x.unwrap() }\n";
     let lines = ["1 unwrap", "7 unwrap", "16 unwrap"];
-    assert_eq!(found(words::unwraps, "psdb-core/src/env/a.rs", text), lines);
+    assert_eq!(found(words::unwraps, "psdb-core/crates/base/src/env/a.rs", text), lines);
     assert_eq!(found(words::unwraps, "psdb-core/tests/a.rs", text), NOTHING);
     let whole = format!("//! A.\n#![cfg(test)]\n{text}");
-    assert_eq!(found(words::unwraps, "psdb-core/src/env/a.rs", &whole), NOTHING);
+    assert_eq!(found(words::unwraps, "psdb-core/crates/base/src/env/a.rs", &whole), NOTHING);
 }
 
 #[test]
@@ -121,8 +121,6 @@ fn layers_are_kept() {
         ("master/a.rs", "use crate::cluster::Cluster;", 1),
         ("cluster/a.rs", "use crate::{client::Client, master::Master, worker::Worker};", 0),
         ("novelty/a.rs", "", 1),
-        ("master/a.rs", "use crate::golden::run_scripts;", 1),
-        ("master/a.rs", "#[cfg(test)]\nmod tests { use crate::golden::run_scripts; }", 0),
         ("lib.rs", "pub use crate::cluster::Cluster;", 0),
     ] {
         let path = format!("psdb-core/src/{path}");
@@ -188,7 +186,9 @@ fn the_raft_library_and_the_environment_are_kept_in() {
     ] {
         let path = "psdb-core/src/worker/a.rs";
         assert_eq!(found(layers::environment, path, text).len(), breaches, "{text}");
-        for free in ["psdb-core/src/env/a.rs", "psdb-cli/src/a.rs", "psdb-core/tests/a.rs"] {
+        for free in
+            ["psdb-core/crates/base/src/env/a.rs", "psdb-cli/src/a.rs", "psdb-core/tests/a.rs"]
+        {
             assert_eq!(found(layers::environment, free, text), NOTHING, "{free}: {text}");
         }
     }
@@ -207,7 +207,7 @@ fn locks_without_a_rank_are_found() {
         for path in ["psdb-core/src/worker/a.rs", "src/transport/a.rs", "psdb-server/src/a.rs"] {
             assert_eq!(found(layers::locks, path, text).len(), breaches, "{path}: {text}");
         }
-        for free in ["psdb-core/src/env/lock.rs", "psdb-core/tests/a.rs"] {
+        for free in ["psdb-core/crates/base/src/env/lock.rs", "psdb-core/tests/a.rs"] {
             assert_eq!(found(layers::locks, free, text), NOTHING, "{free}: {text}");
         }
     }
@@ -331,7 +331,7 @@ fn whole_errors_are_not_compared_and_ordinary_code_is_free() {
 fn tests_and_readers_of_earlier_releases_may_use_texts() {
     let text = "fn a() { e.message == b }\n#[cfg(test)]\nfn c() { e.message == b }";
     let rule = error_text::decisions;
-    assert_eq!(found(rule, "psdb-core/src/types/error/mod.rs", text), ["1 error-text"]);
+    assert_eq!(found(rule, "psdb-core/crates/base/src/types/error/mod.rs", text), ["1 error-text"]);
     for free in ["src/types/error/released_texts.rs", "src/protocol/previous/a.rs", "tests/a.rs"] {
         assert_eq!(found(rule, &format!("psdb-core/{free}"), text), NOTHING, "{free}");
     }
@@ -356,7 +356,7 @@ fn open_tasks_need_an_issue() {
 fn tests_must_not_sleep() {
     let text = "fn a() { std::thread::sleep(b); }\nuse tokio::time::{sleep, timeout};";
     assert_eq!(found(words::sleeps, "psdb-core/tests/a.rs", text), ["1 sleep", "2 sleep"]);
-    assert_eq!(found(words::sleeps, "psdb-core/src/env/a.rs", text), NOTHING);
+    assert_eq!(found(words::sleeps, "psdb-core/crates/base/src/env/a.rs", text), NOTHING);
 }
 
 #[test]

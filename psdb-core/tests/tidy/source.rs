@@ -63,10 +63,16 @@ impl Source {
         self.line_starts.iter().copied().zip(comments.lines())
     }
 
+    /// Its path below `src`, if it is a file of `psdb-core` or of one of its inner crates.
+    pub(crate) fn in_core(&self) -> Option<&str> {
+        let (package, inside) = self.path.split_once("/src/")?;
+        let is_inner = package.starts_with("psdb-core/crates/") && !package.ends_with("/golden");
+        (package == "psdb-core" || is_inner).then_some(inside)
+    }
+
     /// The module of `psdb-core` this file belongs to: `storage` for all below `storage/`.
     pub(crate) fn core_module(&self) -> Option<&str> {
-        let inside = self.path.strip_prefix("psdb-core/src/")?;
-        let top = inside.split('/').next()?;
+        let top = self.in_core()?.split('/').next()?;
         Some(top.strip_suffix(".rs").unwrap_or(top)).filter(|module| *module != "lib")
     }
 

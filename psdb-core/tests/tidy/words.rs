@@ -33,7 +33,7 @@ pub(crate) fn unwraps(source: &Source) -> Vec<Breach> {
 
 /// Printing belongs to the programs; a library answers its caller.
 pub(crate) fn prints(source: &Source) -> Vec<Breach> {
-    let library = source.path.starts_with("psdb-core/src/") || source.path.starts_with("src/");
+    let library = source.in_core().is_some() || source.path.starts_with("src/");
     let macros = ["println", "print", "eprintln", "eprint", "dbg"];
     let calls = source.tokens.macros.iter().map(|(path, _)| path);
     calls
@@ -48,7 +48,7 @@ pub(crate) fn prints(source: &Source) -> Vec<Breach> {
 
 /// An unbiased `select!` draws from a generator that no seed reaches.
 pub(crate) fn selects(source: &Source) -> Vec<Breach> {
-    if !source.path.starts_with("psdb-core/src/") {
+    if source.in_core().is_none() {
         return Vec::new();
     }
     let message = "select! without `biased;` is not deterministic";

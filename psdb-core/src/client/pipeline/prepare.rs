@@ -16,7 +16,7 @@ use super::rerun::Rerunning;
 use super::stages::{Computing, Reducing, Stage, Window};
 use crate::client::database::Database;
 use crate::client::document::Document;
-use crate::client::read::cursor::{Item, Merge};
+use crate::client::read::cursor::Merge;
 use crate::client::read::find::Find;
 use crate::client::scope::Scope;
 use crate::codec::EncodedDocument;

@@ -18,7 +18,7 @@ fn workers<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<(NodeId, Address
 
 #[test]
 fn scripts_give_their_output() {
-    crate::golden::run_scripts("master/testscripts/placement", |commands| {
+    psdb_golden::run_scripts("master/testscripts/placement", |commands| {
         let answer = |command: &&str| {
             let mut output = String::new();
             let words: Vec<_> = command.split(' ').collect();

@@ -18,7 +18,6 @@ use std::fmt::Write as _;
 use proptest::prelude::*;
 
 use super::*;
-use crate::golden;
 use crate::master::placement::place_shards;
 use crate::sharding::Move;
 use crate::types::{Address, Epoch};
@@ -178,7 +177,7 @@ fn stored(
 
 #[test]
 fn scripts_give_their_output() {
-    golden::run_scripts("master/testscripts/rebalance", |commands| {
+    psdb_golden::run_scripts("master/testscripts/rebalance", |commands| {
         let mut script = Script::default();
         commands.iter().map(|line| script.run(line)).collect()
     });

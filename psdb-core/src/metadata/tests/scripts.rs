@@ -21,7 +21,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::golden::run_scripts;
 use crate::metadata::{
     Command, LockAnswer, LockCommand, Metadata, Registration, Response, Unfinished,
 };
@@ -31,6 +30,7 @@ use crate::sharding::{Placement, RingSpec};
 use crate::types::{
     Address, ClientId, DatabaseId, Epoch, LogIndex, NodeId, ShardId, Term, Timestamp,
 };
+use psdb_golden::run_scripts;
 
 #[test]
 fn scripts_give_their_output() {

@@ -133,7 +133,7 @@ fn write(sink: &mut dyn Write, record: &Record) -> Result<(), StateError> {
 fn read(source: &mut dyn Read) -> Result<Record, StateError> {
     frames::read(source).map_err(|error| match error {
         ReadError::Io(source) => StateError::Snapshot { action: "read", source },
-        ReadError::Frame(error) => damaged(error.to_string()),
+        damage => damaged(damage.to_string()),
     })
 }
 

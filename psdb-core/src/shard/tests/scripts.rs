@@ -22,13 +22,13 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use crate::codec::document::EncodedDocument;
-use crate::golden::run_scripts;
 use crate::protocol::{IndexDefinition, IndexStatus, ShardStats, WriteOp};
 use crate::query::Direction;
 use crate::raft::Position;
 use crate::shard::testing::{TestShard, entries};
 use crate::shard::{Command, Response};
 use crate::types::{DatabaseId, DocumentId, Limits, LogIndex, Result, Term, Timestamp};
+use psdb_golden::run_scripts;
 
 #[test]
 fn scripts_give_their_output() {

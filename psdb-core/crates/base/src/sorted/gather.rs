@@ -1,0 +1,14 @@
+//! Collects into a `BTreeMap` or a `BTreeSet` without the sort that `collect` compiles for each
+//! iterator.
+
+/// `collect` by inserting one item after the other.
+#[doc(hidden)]
+pub trait Gather: Iterator + Sized {
+    fn gather<C: Default + Extend<Self::Item>>(self) -> C {
+        let mut gathered = C::default();
+        gathered.extend(self);
+        gathered
+    }
+}
+
+impl<I: Iterator> Gather for I {}

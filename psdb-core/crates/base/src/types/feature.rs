@@ -1,0 +1,89 @@
+//! The features that need all nodes of a group, each with the level from which it exists.
+//!
+//! A group serves writes from [`Feature::Base`] on. The features below it are only rules by which
+//! state machines apply the entries of old logs.
+//!
+//! Invariant: no other code compares a level with a number. Nodes ask `Group::supports`, and
+//! clients `RouterCore::supports`.
+//!
+//! **See also:** `raft::state::level` for how a group gets a level.
+
+use super::Error;
+
+/// Something that nodes of earlier releases do not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Feature {
+    /// A new index of more than one batch is built from sorted runs.
+    SortedRuns,
+    /// A request id belongs to its user and database.
+    Scopes,
+    /// Tokens are limited for each user.
+    UserTokens,
+    /// Writes are commits, with conditions and a memo.
+    Commits,
+    /// Lambdas compute with times, and have `now`, `math` and more of `re`.
+    Functions,
+    /// All that release 0.1.2 has. No running node may be older.
+    Base,
+    /// A lower retention drops the oldest records of a feed, and not only whole segments.
+    FeedCuts,
+    /// The masters keep the content of a write with its idempotency key.
+    KeyContents,
+    /// The masters delete a database by its id.
+    DeletionById,
+    /// A receipt can belong to a database, and is then removed with it.
+    DatabaseReceipts,
+    /// The log has the jumps of the clock, which then make no session or receipt older.
+    ClockJumps,
+    /// The options of a request are in its envelope.
+    Envelopes,
+}
+
+impl Feature {
+    /// The level from which a group has it.
+    pub const fn level(self) -> u32 {
+        match self {
+            Feature::SortedRuns => 3,
+            Feature::Scopes
+            | Feature::UserTokens
+            | Feature::Commits
+            | Feature::Functions
+            | Feature::Base => 4,
+            Feature::FeedCuts
+            | Feature::KeyContents
+            | Feature::DeletionById
+            | Feature::DatabaseReceipts
+            | Feature::ClockJumps
+            | Feature::Envelopes => 5,
+        }
+    }
+
+    /// Whether a group of this level has it.
+    pub fn exists_at(self, level: u32) -> bool {
+        level >= self.level()
+    }
+
+    /// Its name in the error of a request that has to wait for it.
+    pub fn what(self) -> &'static str {
+        match self {
+            Feature::FeedCuts => "dropping single changes of a feed",
+            Feature::KeyContents => "reserving an idempotency key",
+            Feature::DeletionById => "deleting a database by its id",
+            Feature::DatabaseReceipts => "a receipt that belongs to a database",
+            _ => "this request",
+        }
+    }
+}
+
+impl Error {
+    /// The refusal of `what`, because `node` lacks [`Feature::Base`].
+    #[doc(hidden)]
+    pub fn too_old(what: &str, node: &str) -> Error {
+        let reason = format!(
+            "{node} is of an older release than 0.1.2, or its upgrade to 0.1.2 is not finished; \
+             upgrade all nodes to 0.1.2 first, or stop all and start them with this release"
+        );
+        Error::NotReady { what: what.into(), reason }
+    }
+}

@@ -1,0 +1,32 @@
+//! The generation of a cluster: how often it was recovered from one surviving master.
+//!
+//! The lost masters may have used numbers that the survivor has never seen. So each generation has
+//! a range of its own for the terms of the masters, the epochs of the map, the ids of databases,
+//! clear tokens, and the versions of indexes and users. The upper half of such a number is its
+//! generation.
+//!
+//! **See also:** `master::recovery`.
+
+use serde::{Deserialize, Serialize};
+
+/// How often a cluster was recovered from one surviving master.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Generation(pub u32);
+
+impl Generation {
+    /// The highest generation. The highest bit of a database's id has another meaning.
+    #[doc(hidden)]
+    pub const LAST: Generation = Generation(u32::MAX >> 1);
+
+    /// The generation that has used `number`.
+    #[doc(hidden)]
+    pub fn of(number: u64) -> Generation {
+        Generation((number >> 32) as u32)
+    }
+
+    /// The first number of its range.
+    #[doc(hidden)]
+    pub fn first(self) -> u64 {
+        u64::from(self.0) << 32
+    }
+}

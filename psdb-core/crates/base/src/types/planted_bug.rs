@@ -1,0 +1,223 @@
+//! Bugs that are put into PSDB on purpose, to prove that its tests find them.
+//!
+//! They exist only with the feature `planted-bugs`. There the environment variable
+//! `PSDB_PLANTED_BUG` chooses one, and the code that it belongs to asks [`is_planted`]. Without the
+//! feature this is always `false`, so the compiler removes the bugs.
+//!
+//! **See also:** `scripts/planted-bugs`, which looks for a seed that finds each of them.
+
+#![cfg_attr(
+    not(feature = "planted-bugs"),
+    allow(dead_code, unreachable_pub, reason = "without the feature the bugs are only named")
+)]
+
+/// A bug that tests must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlantedBug {
+    /// The log is written, but not synced.
+    NoSync,
+    /// A write is acknowledged although most replicas do not have it.
+    NoMajority,
+    /// A replica answers before its vote is durable.
+    VoteNotSynced,
+    /// A leader answers reads without asking whether it still leads.
+    ReadWithoutMajority,
+    /// Recovery loses the end of the log.
+    LogCut,
+    /// A damaged page is used.
+    ChecksumIgnored,
+    /// A write that is sent again is applied again.
+    RetryAppliedTwice,
+    /// The name of a new log file is not durable.
+    DirectoryNotSynced,
+    /// After a failed sync the log is synced once more, and goes on.
+    FailedSyncRepeated,
+    /// A snapshot lacks the last entry of each tree.
+    SnapshotIncomplete,
+    /// An old order to change the members of a group is followed.
+    OldOrderFollowed,
+    /// A query leaves out the shards that do not answer.
+    QueryIncomplete,
+    /// A write that may have been applied is reported as not applied.
+    OutcomeDenied,
+    /// A leader still leads after a restart, and answers reads before it has applied its log.
+    LeaderAfterRestart,
+    /// An update does not add the new index entries.
+    IndexEntryForgotten,
+    /// A lease that has ended can still be renewed and released.
+    ExpiredLockValid,
+    /// A planned change is applied to any document that has the version of the one that was read.
+    ConditionByVersion,
+    /// Each attempt of a claim with an idempotency key chooses its shard by itself.
+    ClaimWithoutChoice,
+    /// A computed change is refused because of changes that are only planned.
+    ErrorBeforeEntry,
+    /// A client uses the answer to a lookup although no majority has the term of its leader.
+    LookupWithoutMajority,
+    /// A transaction does not lock what it has read on shards that it does not write to.
+    ReadShardsNotPrepared,
+    /// A read does not wait for a prepared transaction that writes its documents.
+    ReadsDoNotWait,
+    /// The same, only for lookups.
+    LookupsDoNotWait,
+    /// A plain write does not wait for a prepared transaction.
+    LockIgnored,
+    /// A transaction does not check its other shards after a read.
+    OtherShardsNotChecked,
+    /// A snapshot does not check that the states of its shards were true at one moment.
+    SnapshotNotChecked,
+    /// A leader votes no without an entry, also if the request has got a yes before.
+    VoteNotLogged,
+    /// A filter is not tested against a document as it was before its change.
+    OnlyAfterTested,
+    /// The filters of a prepared transaction lock nothing.
+    PreparedFiltersSkipped,
+    /// A transaction commits although an entry came between its test and its own.
+    TestedIndexIgnored,
+    /// Reads count as unchanged although the list of recent changes begins after them.
+    ShortListAccepted,
+    /// A shard can vote yes after it has told another leader that it has not voted.
+    FloorNotRaised,
+    /// A shard forgets a transaction as soon as it has applied it.
+    CommitForgotten,
+    /// A checkpoint lacks the prepared transactions.
+    RecordsNotStored,
+    /// A backup that loses the snapshot of a shard takes a new one of that shard only.
+    BackupRenewsOneShard,
+    /// Documents expire by the clock of one replica, the leader, whatever the others show.
+    ExpiryByOwnClock,
+    /// A feed shows records that a prepared transaction may still come before.
+    FeedAboveMark,
+    /// Each part of a transaction keeps the stamp that its own shard has proposed.
+    FeedOwnStamp,
+    /// A write after a transaction can get a lower stamp.
+    FeedCounterNotRaised,
+    /// A reader whose records were dropped goes on with the oldest one that is kept.
+    TrimWithoutGap,
+    /// A reader does not wait for the other parts of a transaction.
+    FeedPartAlone,
+    /// Expiry leaves no record in the feed.
+    ExpiryNotInFeed,
+    /// A reader reports a clearing when the first shard has it.
+    ClearNotAwaited,
+}
+
+impl PlantedBug {
+    /// All bugs.
+    pub const ALL: [PlantedBug; 43] = [
+        PlantedBug::NoSync,
+        PlantedBug::NoMajority,
+        PlantedBug::VoteNotSynced,
+        PlantedBug::ReadWithoutMajority,
+        PlantedBug::LogCut,
+        PlantedBug::ChecksumIgnored,
+        PlantedBug::RetryAppliedTwice,
+        PlantedBug::DirectoryNotSynced,
+        PlantedBug::FailedSyncRepeated,
+        PlantedBug::SnapshotIncomplete,
+        PlantedBug::OldOrderFollowed,
+        PlantedBug::QueryIncomplete,
+        PlantedBug::OutcomeDenied,
+        PlantedBug::LeaderAfterRestart,
+        PlantedBug::IndexEntryForgotten,
+        PlantedBug::ExpiredLockValid,
+        PlantedBug::ConditionByVersion,
+        PlantedBug::ClaimWithoutChoice,
+        PlantedBug::ErrorBeforeEntry,
+        PlantedBug::LookupWithoutMajority,
+        PlantedBug::ReadShardsNotPrepared,
+        PlantedBug::ReadsDoNotWait,
+        PlantedBug::LookupsDoNotWait,
+        PlantedBug::LockIgnored,
+        PlantedBug::OtherShardsNotChecked,
+        PlantedBug::SnapshotNotChecked,
+        PlantedBug::VoteNotLogged,
+        PlantedBug::OnlyAfterTested,
+        PlantedBug::PreparedFiltersSkipped,
+        PlantedBug::TestedIndexIgnored,
+        PlantedBug::ShortListAccepted,
+        PlantedBug::FloorNotRaised,
+        PlantedBug::CommitForgotten,
+        PlantedBug::RecordsNotStored,
+        PlantedBug::BackupRenewsOneShard,
+        PlantedBug::ExpiryByOwnClock,
+        PlantedBug::FeedAboveMark,
+        PlantedBug::FeedOwnStamp,
+        PlantedBug::FeedCounterNotRaised,
+        PlantedBug::TrimWithoutGap,
+        PlantedBug::FeedPartAlone,
+        PlantedBug::ExpiryNotInFeed,
+        PlantedBug::ClearNotAwaited,
+    ];
+
+    /// The name with which it is chosen.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            PlantedBug::NoSync => "no-sync",
+            PlantedBug::NoMajority => "no-majority",
+            PlantedBug::VoteNotSynced => "vote-not-synced",
+            PlantedBug::ReadWithoutMajority => "read-without-majority",
+            PlantedBug::LogCut => "log-cut",
+            PlantedBug::ChecksumIgnored => "checksum-ignored",
+            PlantedBug::RetryAppliedTwice => "retry-applied-twice",
+            PlantedBug::DirectoryNotSynced => "directory-not-synced",
+            PlantedBug::FailedSyncRepeated => "failed-sync-repeated",
+            PlantedBug::SnapshotIncomplete => "snapshot-incomplete",
+            PlantedBug::OldOrderFollowed => "old-order-followed",
+            PlantedBug::QueryIncomplete => "query-incomplete",
+            PlantedBug::OutcomeDenied => "outcome-denied",
+            PlantedBug::LeaderAfterRestart => "leader-after-restart",
+            PlantedBug::IndexEntryForgotten => "index-entry-forgotten",
+            PlantedBug::ExpiredLockValid => "expired-lock-valid",
+            PlantedBug::ConditionByVersion => "condition-by-version",
+            PlantedBug::ClaimWithoutChoice => "claim-without-choice",
+            PlantedBug::ErrorBeforeEntry => "error-before-entry",
+            PlantedBug::LookupWithoutMajority => "lookup-without-majority",
+            PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
+            PlantedBug::ReadsDoNotWait => "reads-do-not-wait",
+            PlantedBug::LookupsDoNotWait => "lookups-do-not-wait",
+            PlantedBug::LockIgnored => "lock-ignored",
+            PlantedBug::OtherShardsNotChecked => "other-shards-not-checked",
+            PlantedBug::SnapshotNotChecked => "snapshot-not-checked",
+            PlantedBug::VoteNotLogged => "vote-not-logged",
+            PlantedBug::OnlyAfterTested => "only-after-tested",
+            PlantedBug::PreparedFiltersSkipped => "prepared-filters-skipped",
+            PlantedBug::TestedIndexIgnored => "tested-index-ignored",
+            PlantedBug::ShortListAccepted => "short-list-accepted",
+            PlantedBug::FloorNotRaised => "floor-not-raised",
+            PlantedBug::CommitForgotten => "commit-forgotten",
+            PlantedBug::RecordsNotStored => "records-not-stored",
+            PlantedBug::BackupRenewsOneShard => "backup-renews-one-shard",
+            PlantedBug::ExpiryByOwnClock => "expiry-by-own-clock",
+            PlantedBug::FeedAboveMark => "feed-above-mark",
+            PlantedBug::FeedOwnStamp => "feed-own-stamp",
+            PlantedBug::FeedCounterNotRaised => "feed-counter-not-raised",
+            PlantedBug::TrimWithoutGap => "trim-without-gap",
+            PlantedBug::FeedPartAlone => "feed-part-alone",
+            PlantedBug::ExpiryNotInFeed => "expiry-not-in-feed",
+            PlantedBug::ClearNotAwaited => "clear-not-awaited",
+        }
+    }
+}
+
+/// Whether this bug is in the program.
+#[cfg(feature = "planted-bugs")]
+#[doc(hidden)]
+pub fn is_planted(bug: PlantedBug) -> bool {
+    static CHOSEN: std::sync::OnceLock<Option<PlantedBug>> = std::sync::OnceLock::new();
+    let chosen = CHOSEN.get_or_init(|| {
+        let name = std::env::var("PSDB_PLANTED_BUG").ok()?;
+        let found = PlantedBug::ALL.into_iter().find(|bug| bug.as_str() == name);
+        assert!(found.is_some(), "PSDB_PLANTED_BUG: there is no bug '{name}'");
+        found
+    });
+    *chosen == Some(bug)
+}
+
+/// Whether this bug is in the program: never.
+#[cfg(not(feature = "planted-bugs"))]
+#[inline]
+#[doc(hidden)]
+pub const fn is_planted(_bug: PlantedBug) -> bool {
+    false
+}

@@ -1,0 +1,204 @@
+//! Points in time as PSDB stores and prints them.
+//!
+//! A [`Timestamp`] is milliseconds since 1970-01-01T00:00:00Z without leap seconds. It is read and
+//! printed in one RFC 3339 form, which documents have: UTC, milliseconds, `Z`
+//! (`2026-11-22T08:15:30.250Z`). Dates are computed with the days-from-civil algorithm of the
+//! proleptic Gregorian calendar.
+//!
+//! **Not supported:** other time zones and precisions.
+//!
+//! **See also:** `env`, for the clock.
+
+use std::fmt;
+
+use super::date_time::DateTime;
+
+/// Milliseconds since 1970-01-01T00:00:00Z. In a document it is this number. It can also be read
+/// from a text such as `2026-11-22T08:15:30.250Z`, which the times of PSDB's own fields are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Timestamp(pub u64);
+
+impl Timestamp {
+    /// Reads ISO 8601, in UTC unless it has an offset, or milliseconds since 1970 from 10^11 on.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn parse_any(text: &str) -> Option<Timestamp> {
+        text.parse().ok().and_then(Timestamp::from_large).or_else(|| Timestamp::from_iso(text))
+    }
+
+    /// Reads ISO 8601 as Python does, in UTC unless it has an offset.
+    #[doc(hidden)]
+    pub fn from_iso(text: &str) -> Option<Timestamp> {
+        let time = DateTime::parse(text).filter(|time| time.out_of_range().is_none())?;
+        Some(Timestamp(time.millis_since_1970()))
+    }
+
+    /// These milliseconds, unless they are so few that they are more likely seconds.
+    #[doc(hidden)]
+    pub fn from_large(millis: u64) -> Option<Timestamp> {
+        (millis >= 100_000_000_000).then_some(Timestamp(millis))
+    }
+
+    /// Whole milliseconds since 1970.
+    pub const fn as_millis(self) -> u64 {
+        self.0
+    }
+
+    /// Reads a text in the form that [`Timestamp`] prints; `None` for any other text.
+    pub fn parse(text: &str) -> Option<Timestamp> {
+        let text: &[u8; LENGTH] = text.as_bytes().try_into().ok()?;
+        let fits = |(byte, form): (&u8, &u8)| match form {
+            b'0' => byte.is_ascii_digit(),
+            separator => byte == separator,
+        };
+        if !text.iter().zip(FORM).all(fits) {
+            return None;
+        }
+
+        let part = |from: usize, to: usize| {
+            text[from..to].iter().fold(0, |number, digit| 10 * number + u64::from(digit - b'0'))
+        };
+        let hour = part(11, 13);
+        let minute = part(14, 16);
+        let second = part(17, 19);
+        let date = (part(0, 4), part(5, 7), part(8, 10));
+        let days = days_from_civil(date.0, date.1, date.2)?;
+
+        // A date that does not exist, such as the 30th of February, becomes another one on the way
+        // back.
+        let is_valid = hour < 24 && minute < 60 && second < 60 && civil_from_days(days) == date;
+        let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second;
+        is_valid.then(|| Timestamp(seconds * 1_000 + part(20, 23)))
+    }
+
+    /// Calls `take` with the printed form. This allocates nothing for years of four digits.
+    pub(crate) fn with_text(self, take: impl FnOnce(&str)) {
+        match self.printed().as_ref().map(|text| std::str::from_utf8(text)) {
+            Some(Ok(text)) => take(text),
+            _ => take(&self.to_string()),
+        }
+    }
+
+    /// The printed form; `None` from the year 10000 on.
+    fn printed(self) -> Option<[u8; LENGTH]> {
+        let [year, month, day, hour, minute, second, milli] = self.parts();
+        if year > 9_999 {
+            return None;
+        }
+        let mut text = *FORM;
+        let mut put = |at: usize, number: u64| {
+            text[at] = b'0' + (number / 10) as u8;
+            text[at + 1] = b'0' + (number % 10) as u8;
+        };
+        put(0, year / 100);
+        put(2, year % 100);
+        put(5, month);
+        put(8, day);
+        put(11, hour);
+        put(14, minute);
+        put(17, second);
+        put(20, milli / 10);
+        text[22] = b'0' + (milli % 10) as u8;
+        Some(text)
+    }
+
+    /// Year, month, day, hour, minute, second, millisecond.
+    fn parts(self) -> [u64; 7] {
+        let days = self.0 / 86_400_000;
+        let millis = self.0 % 86_400_000;
+        let (year, month, day) = civil_from_days(days);
+        let hour = millis / 3_600_000;
+        let minute = millis / 60_000 % 60;
+        [year, month, day, hour, minute, millis / 1_000 % 60, millis % 1_000]
+    }
+}
+
+const LENGTH: usize = 24;
+/// The printed form, with zeros for digits.
+const FORM: &[u8; LENGTH] = b"0000-00-00T00:00:00.000Z";
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(text) = self.printed() {
+            return f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?);
+        }
+        let [year, month, day, hour, minute, second, milli] = self.parts();
+        write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
+    }
+}
+
+/// Converts days since 1970-01-01 into year, month and day. It counts years from March, so that a
+/// leap day is the last day of its year.
+fn civil_from_days(days: u64) -> (u64, u64, u64) {
+    const DAYS_PER_ERA: u64 = 146_097;
+    const DAYS_FROM_YEAR_0_TO_1970: u64 = 719_468;
+    let shifted = days + DAYS_FROM_YEAR_0_TO_1970;
+    let era = shifted / DAYS_PER_ERA;
+    let day_of_era = shifted % DAYS_PER_ERA;
+
+    let year_of_era =
+        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let month_from_march = (5 * day_of_year + 2) / 153;
+
+    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
+    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
+    let year = era * 400 + year_of_era + u64::from(month <= 2);
+    (year, month, day)
+}
+
+/// The inverse of [`civil_from_days`]; `None` before 1970.
+fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
+    let year_from_march = if month <= 2 { year.checked_sub(1)? } else { year };
+    let month_from_march = if month > 2 { month - 3 } else { month + 9 };
+    let era = year_from_march / 400;
+    let year_of_era = year_from_march % 400;
+    let day_of_year = (153 * month_from_march + 2) / 5 + day.checked_sub(1)?;
+    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
+    (era * 146_097 + day_of_era).checked_sub(719_468)
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the printed form is right for the first and last days of months and years.
+
+    use super::Timestamp;
+
+    #[test]
+    fn prints_rfc_3339() {
+        for (millis, text) in [
+            (0, "1970-01-01T00:00:00.000Z"),
+            (951_782_400_000, "2000-02-29T00:00:00.000Z"),
+            (1_795_421_730_250, "2026-11-23T08:15:30.250Z"),
+            (4_107_542_399_999, "2100-02-28T23:59:59.999Z"),
+            (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
+        ] {
+            assert_eq!(Timestamp(millis).to_string(), text);
+            assert_eq!(Timestamp::parse(text), Some(Timestamp(millis)));
+        }
+        let late = "10000-01-01T00:00:00.000Z";
+        assert_eq!(Timestamp(253_402_300_800_000).to_string(), late);
+        assert_eq!(Timestamp::parse(late), None);
+    }
+
+    #[test]
+    fn refuses_other_forms() {
+        for text in [
+            "",
+            "2026-02-30T00:00:00.000Z",
+            "2026-11-23 08:15:30.250Z",
+            "1969-12-31T23:59:59.999Z",
+            "2026-11-23T08:15:30.25Z",
+            "2026-11-23T08:15:30.250z",
+            "2026-11-23T24:15:30.250Z",
+            "2026-00-23T08:15:30.250Z",
+            "2026-13-23T08:15:30.250Z",
+            "2026-99-99T99:99:99.999Z",
+            "+026-11-23T08:15:30.250Z",
+            "\u{ff}\u{ff}26-11-23T08:15:30.250Z",
+            "0000-01-01T00:00:00.000Z",
+            "2026-11-23T08:15:30.2500Z",
+        ] {
+            assert_eq!(Timestamp::parse(text), None, "{text}");
+        }
+    }
+}

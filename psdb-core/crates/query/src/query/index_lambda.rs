@@ -1,0 +1,211 @@
+//! Lambdas that compute the values of an index.
+//!
+//! | the lambda | the index has |
+//! |---|---|
+//! | returns a value that a document could have | this value. A tuple counts as a list |
+//! | returns a time | the text by which times are sorted |
+//! | returns a date or a `timedelta` | its text, or its seconds |
+//! | raises | a missing value |
+//! | returns anything else, or needs too many steps | [`unknown`], which every search includes |
+//!
+//! Every replica runs the lambda while it applies an entry. So the result must depend only on the
+//! document. That is why `now` is refused, `re`, whose steps depend on the patterns that ran
+//! before, and powers and some functions of `math`, whose last digits depend on the system's
+//! library.
+//!
+//! Below level 4 times can only be compared and read. A lambda that may do more with them
+//! ([`needs_functions`]) has other results there, which [`compile_earlier`] computes.
+//!
+//! **See also:** `plan::field`, which finds these lambdas in queries.
+
+use std::sync::Arc;
+
+use super::eval::compiler;
+use super::eval::object::{Builtin, Method};
+use super::program::Compiled;
+use super::syntax::ast::{Kind, Node};
+use super::syntax::bind::{Room, bind};
+use super::syntax::lexer::{self, invalid};
+use super::syntax::slots::Slots;
+use super::syntax::token::{Piece, Token, TokenKind};
+use super::syntax::{now, parser};
+use super::{EvalError, Meter, Program};
+use crate::codec::entry::Compute;
+use crate::codec::key::CUT_BYTES;
+use crate::codec::{EncodedDocument, ObjectRef};
+use crate::query::LOG_TARGET;
+use crate::types::{FieldPath, Result, Value};
+
+/// The most steps for one document, about 0.1 ms. All writes of the shard wait meanwhile.
+pub(super) const STEPS: u64 = 10_000;
+// The meter counts in slices, so their size decides which stored values are unknown.
+const _: () = assert!(super::limits::CANCEL_EVERY == 4_096);
+
+/// Checks a lambda, and returns it as the path of an index. If it only reads a field, this is the
+/// path of the field.
+#[doc(hidden)]
+pub fn path(text: &str) -> Result<FieldPath> {
+    let program = Program::compile(text)?;
+    if let Some((column, word)) = refused_word(&lexer::tokens(text)?) {
+        let hint = Some("store the result in a field, and create the index on that");
+        return Err(invalid(format!("the lambda of an index cannot use {word}"), column, hint));
+    }
+    Ok(program.field().map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
+}
+
+/// Checks the name of a field that is meant as a lambda. One that no index may have is refused, and
+/// any other gets a warning in the log.
+#[doc(hidden)]
+pub fn check_name(written: &str) -> Result<()> {
+    if let Some(warning) = name_warning(written) {
+        path(written)?;
+        tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
+    Ok(())
+}
+
+/// The warning for the name of a field that is meant as a lambda: it is one that ignores its
+/// document, and has a parameter of one letter or uses the present time. `lambda max: nm` has none.
+#[doc(hidden)]
+pub fn name_warning(written: &str) -> Option<String> {
+    let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
+    (!FieldPath::is_lambda(written) && parser::parse(written).is_ok_and(is_meant)).then(|| {
+        format!(
+            "'{written}' does not use its document, so the index is on a field with this name; \
+             if you mean that field, put its name in double quotes"
+        )
+    })
+}
+
+/// Compiles a lambda that [`path`] has accepted.
+#[doc(hidden)]
+pub fn compile(text: &str) -> Compute {
+    compiled(text, false)
+}
+
+/// As [`compile`], with the results of the levels below 4.
+#[doc(hidden)]
+pub fn compile_earlier(text: &str) -> Compute {
+    compiled(text, true)
+}
+
+/// Whether a lambda may have other results below level 4, or is refused there. The answer is a part
+/// of the on-disk format.
+#[doc(hidden)]
+pub fn needs_functions(text: &str) -> bool {
+    let Ok((parameter, mut body)) = parser::parse(text) else { return false };
+    let later = |name: &str| {
+        ["date", "timedelta", "timezone", "math"].contains(&name).then_some(&Value::Null)
+    };
+    computes_with_times(&mut body, true)
+        || bind(&parameter, body, (&later, &Slots::default()), Room::Values)
+            .is_ok_and(|(_, used)| !used.is_empty())
+}
+
+/// False if an expression only compares, reads and returns the times of `datetime.fromisoformat`.
+/// `is_read` says whether nothing else happens to its own value.
+pub(super) fn computes_with_times(node: &mut Node, is_read: bool) -> bool {
+    let is_datetime = |node: &Node| matches!(&node.kind, Kind::Name(name) if name == "datetime");
+    let are_read = match &mut node.kind {
+        Kind::Name(name) => return name == "datetime",
+        Kind::Call(function, arguments) => match &mut function.kind {
+            Kind::Attribute(target, name) if is_datetime(target) && name == "fromisoformat" => {
+                let mut arguments = arguments.iter_mut();
+                return !is_read || arguments.any(|it| computes_with_times(&mut it.value, false));
+            }
+            Kind::Attribute(target, name) if name == "isoformat" && arguments.is_empty() => {
+                return computes_with_times(target, true);
+            }
+            Kind::Attribute(_, name) if Method::named(name).is_some_and(Method::is_new) => {
+                return true;
+            }
+            _ => false,
+        },
+        Kind::Comprehension(parts) => {
+            let clauses = parts.clauses.iter_mut();
+            let mut others =
+                clauses.flat_map(|it| it.conditions.iter_mut().chain([&mut it.source]));
+            let mut made = parts.value.iter_mut().chain([&mut parts.element]);
+            return others.any(|it| computes_with_times(it, false))
+                || made.any(|it| computes_with_times(it, is_read));
+        }
+        Kind::Attribute(_, name) => {
+            ["year", "month", "day", "hour", "minute", "second", "microsecond"].contains(&&**name)
+        }
+        Kind::Compare(..) => true,
+        Kind::List(_) | Kind::Tuple(_) | Kind::And(_) | Kind::Or(_) | Kind::Conditional(_) => {
+            is_read
+        }
+        _ => false,
+    };
+    let mut computes = false;
+    node.visit_parts(&mut |part| computes = computes || computes_with_times(part, are_read));
+    computes
+}
+
+fn compiled(text: &str, is_earlier: bool) -> Compute {
+    let parsed = parser::parse(text);
+    let code = parsed.and_then(|(parameter, body)| compiler::compile_for_index(&parameter, &body));
+    let program = code.map(|code| Program::new(Compiled::of(code, 0, None, false), Vec::new()));
+    let program = program.ok();
+    Compute(Arc::new(move |document| match &program {
+        Some(program) => compute(program, document, is_earlier),
+        None => holding(unknown()),
+    }))
+}
+
+/// Stands for a value that the index does not know. Its key is always cut, so an index without cut
+/// keys does not have it.
+#[doc(hidden)]
+pub fn unknown() -> Value {
+    Value::Object(vec![("?".to_owned(), "?".repeat(CUT_BYTES).into())])
+}
+
+fn compute(
+    program: &Program,
+    document: ObjectRef<'_>,
+    is_earlier: bool,
+) -> Option<EncodedDocument> {
+    let meter = Meter::default().with_document_fuel(STEPS).with_earlier_times(is_earlier);
+    let known = match program.evaluate_noted(document, &meter) {
+        Ok((value, times)) => holding(times.keyed(value)),
+        Err(EvalError::Raised(_)) => return None,
+        Err(_) => None,
+    };
+    known.or_else(|| holding(unknown()))
+}
+
+/// An object with this value; `None` if no document can have the value.
+pub(super) fn holding(value: Value) -> Option<EncodedDocument> {
+    EncodedDocument::from_fields(&Value::Object(vec![("value".to_owned(), value)])).ok()
+}
+
+/// The first word whose result or steps may differ between replicas: its column, and its name in an
+/// error.
+pub(super) fn refused_word(tokens: &[Token]) -> Option<(u32, String)> {
+    fn in_pieces(pieces: &[Piece]) -> Option<(u32, String)> {
+        pieces.iter().find_map(|piece| match piece {
+            Piece::Text(_) => None,
+            Piece::Field(field) => refused_word(&field.tokens).or_else(|| in_pieces(&field.spec)),
+        })
+    }
+    let refused_member = |rest: &[Token]| {
+        let mut rest = rest.iter().map(|it| &it.kind).skip_while(|it| **it == TokenKind::Op(")"));
+        let (Some(TokenKind::Op(".")), Some(TokenKind::Name(name))) = (rest.next(), rest.next())
+        else {
+            return None;
+        };
+        let name = Builtin::named(&format!("math.{name}")).filter(|it| it.depends_on_machine())?;
+        Some(format!("'{}', whose last digits differ between machines", name.name()))
+    };
+    let found = |token: &Token| Some((token.column, "'re' or powers".to_owned()));
+    tokens.iter().enumerate().find_map(|(at, token)| match &token.kind {
+        TokenKind::Name(name) if name == "math" => {
+            Some(token.column).zip(refused_member(&tokens[at + 1..]))
+        }
+        TokenKind::Name(name) if name == "re" || name == "pow" => found(token),
+        TokenKind::Op("**") => found(token),
+        TokenKind::FString(pieces) => in_pieces(pieces),
+        _ => None,
+    })
+}

@@ -1,0 +1,96 @@
+//! The query language: Python lambdas that are parsed, compiled, planned, and run on encoded
+//! documents.
+//!
+//! ```text
+//! text -> lexer -> parser -> ast -> compiler -> code -> eval    a value, or an exception
+//!                             |                  |
+//!                          printer            planner -> plan -> executor over a source
+//!                          expr (built by hand)
+//! ```
+//! `program_cache` and `template` do these steps once for all values of a lambda's parameters.
+//!
+//! A lambda returns exactly what CPython 3.11 returns, or the query is refused with a column and a
+//! hint. It never matches a wrong document silently. `docs/query-language.md` lists the intended
+//! differences.
+//!
+//! Invariants:
+//! 1. No text and no document makes this code panic, run without end, or use all memory (`limits`).
+//! 2. A plan yields every document for which the filter is true.
+//! 3. Lambdas use no clock and no randomness, and this module knows nothing about storage.
+//!
+//! **See also:** `client`, which merges the results of several shards.
+
+mod bindings;
+mod eval;
+mod execute;
+mod explain;
+pub mod expr;
+#[doc(hidden)]
+pub mod index_lambda;
+mod lambda;
+mod limits;
+mod patch;
+mod pending;
+pub mod pipeline;
+mod plan;
+mod predicate;
+mod program;
+mod program_cache;
+mod source;
+mod spec;
+#[doc(hidden)]
+pub mod spill;
+mod syntax;
+mod template;
+#[cfg(test)]
+mod tests;
+#[doc(hidden)]
+pub mod time_field;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod words;
+
+pub use bindings::{Arguments, BoundPrograms, ByPurpose, Purpose};
+pub use execute::aggregate::Aggregate;
+pub use execute::aggregate::size as value_size;
+pub use execute::executor::id_of;
+pub use explain::plan_tree::PlanTree;
+pub use lambda::LAMBDA_MARK;
+pub use lambda::{Lambda, lambda};
+pub use patch::{check_names, computed_fields};
+pub use pending::PendingDocuments;
+pub use predicate::{Predicate, Verdict};
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use crate::types::PyError;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use bindings::Bindings;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use eval::exception::EvalError;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use eval::meter::Meter;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::aggregate::{Grouping, Groups, GroupsInOrder, Sum, group};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::brief::{Brief, BriefAnswer};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::selection::candidates;
+pub use execute::selection::{Among, Selection, select};
+pub use explain::analyze_spilling;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use explain::{Asked, analyze, explain};
+pub use lambda::Parameters;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use program::Program;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use program_cache::Programs;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use source::{
+    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
+    SourceIndex,
+};
+pub use spec::QuerySpec;
+
+/// The name of this module in log lines and their filters: its path in `psdb-core`.
+const LOG_TARGET: &str = "psdb_core::query";

@@ -1,0 +1,64 @@
+//! What the steps of a pipeline have counted, on the shards and in the client.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::DocumentId;
+
+/// The counts of some steps. Those of other steps, and of other shards, can be added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// On how many results a lambda raised an exception.
+    #[doc(hidden)]
+    pub skipped: u64,
+    /// The first of them, with its step and the exception.
+    #[doc(hidden)]
+    pub first_skipped: Option<(DocumentId, String)>,
+    /// How many results each step has returned, by its number.
+    results: Vec<u64>,
+    /// How many bytes were written to temporary files.
+    #[doc(hidden)]
+    pub spilled_bytes: u64,
+}
+
+impl Report {
+    /// Counts results of the step with this number.
+    #[inline]
+    #[doc(hidden)]
+    pub fn count(&mut self, step: u8, results: u64) {
+        let step = usize::from(step);
+        if self.results.len() <= step {
+            self.results.resize(step + 1, 0);
+        }
+        self.results[step] = self.results[step].saturating_add(results);
+    }
+
+    #[doc(hidden)]
+    pub fn results_of(&self, step: u8) -> u64 {
+        self.results.get(usize::from(step)).copied().unwrap_or(0)
+    }
+
+    /// Whether a skipped document with this id would be the first.
+    pub(super) fn is_first(&self, id: &str) -> bool {
+        self.first_skipped.as_ref().is_none_or(|(first, _)| id < first.as_str())
+    }
+
+    /// Adds the counts of the same steps on other documents.
+    #[doc(hidden)]
+    pub fn add(&mut self, other: &Report) {
+        if other.first_skipped.as_ref().is_some_and(|(id, _)| self.is_first(id.as_str())) {
+            self.first_skipped = None;
+        }
+        self.add_later(other);
+    }
+
+    /// Adds the counts of later steps.
+    #[doc(hidden)]
+    pub fn add_later(&mut self, later: &Report) {
+        self.skipped = self.skipped.saturating_add(later.skipped);
+        self.spilled_bytes = self.spilled_bytes.saturating_add(later.spilled_bytes);
+        self.first_skipped = self.first_skipped.take().or_else(|| later.first_skipped.clone());
+        for (step, results) in (0..=u8::MAX).zip(&later.results) {
+            self.count(step, *results);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Lambdas that decide about a document while an entry is applied: rules, the conditions of unique
+//! indexes, and the filters that transactions have read by.
+//!
+//! Every replica runs them, so the verdict must depend only on the document. They have the
+//! restrictions of the lambda of an index.
+//!
+//! **See also:** `index_lambda` for these restrictions.
+
+use std::fmt;
+
+use super::index_lambda::{STEPS, refused_word};
+use super::syntax::lexer::{self, invalid};
+use super::{Bindings, BoundPrograms, EvalError, Meter, Program, Programs, Purpose};
+use crate::codec::EncodedDocument;
+use crate::types::{Error, Limits, PyError, Result};
+
+/// A compiled rule, condition or filter.
+#[doc(hidden)]
+pub struct Predicate(Option<Program>);
+
+/// What a predicate says about one document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Verdict {
+    /// The value of the lambda is true in Python.
+    True,
+    /// It is false in Python.
+    False,
+    /// The lambda has raised an exception.
+    Raised(PyError),
+    /// It needs too many steps, or exceeds another limit. The text says which.
+    Undecided(String),
+}
+
+impl Predicate {
+    /// Checks a lambda, and returns its text in the form that definitions have.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] if it is too long.
+    pub fn checked(text: &str) -> Result<String> {
+        check_length(text)?;
+        let program = Program::compile(text)?;
+        if let Some((column, word)) = refused_word(&lexer::tokens(text)?) {
+            let hint = Some("compute the result before the write, and store it in a field");
+            return Err(invalid(format!("a rule or a condition cannot use {word}"), column, hint));
+        }
+        check_length(program.text())?;
+        Ok(program.text().to_owned())
+    }
+
+    /// Compiles a lambda that [`Predicate::checked`] has accepted. Any other decides nothing.
+    pub fn compile(text: &str) -> Predicate {
+        Predicate(Program::compile(text).ok())
+    }
+
+    /// Compiles the filter of a query. One that breaks the restrictions decides nothing.
+    pub fn of_filter(text: &str, bindings: &Bindings) -> Predicate {
+        let is_allowed = lexer::tokens(text).is_ok_and(|tokens| refused_word(&tokens).is_none());
+        // The content of a shared cache could change the number of steps.
+        let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
+        let program = programs.compile(Purpose::Filter, text).ok().filter(|_| is_allowed);
+        Predicate(program)
+    }
+
+    /// Runs the lambda on a document in its stored form.
+    pub fn judge(&self, document: &EncodedDocument) -> Verdict {
+        let Some(program) = &self.0 else {
+            return Verdict::Undecided("its lambda is not valid".into());
+        };
+        let meter = Meter::default().with_document_fuel(STEPS);
+        match program.matches_within(document, &meter) {
+            Ok(true) => Verdict::True,
+            Ok(false) => Verdict::False,
+            Err(EvalError::Raised(raised)) => Verdict::Raised(raised),
+            // The meter gives out whole slices, and only two of them fit.
+            Err(EvalError::Limit(_)) if meter.is_document_spent() => Verdict::Undecided(
+                "one document took too many steps; the limit is about 8000".into(),
+            ),
+            Err(EvalError::Limit(limit)) => Verdict::Undecided(limit),
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::True => f.write_str("the lambda is true"),
+            Verdict::False => f.write_str("the lambda is false"),
+            Verdict::Raised(raised) => write!(f, "the lambda raised {raised}"),
+            Verdict::Undecided(limit) => f.write_str(limit),
+        }
+    }
+}
+
+fn check_length(text: &str) -> Result<()> {
+    let (bytes, limit) = (text.len(), Limits::RULE_BYTES);
+    if bytes <= limit {
+        return Ok(());
+    }
+    let reason = format!("a rule or a condition of {bytes} bytes; the limit is {limit}");
+    Err(Error::InvalidRequest { reason })
+}

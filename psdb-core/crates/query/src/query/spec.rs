@@ -1,0 +1,51 @@
+//! `QuerySpec`: the one description of a query. Every front end makes one, and the client runs it.
+//!
+//! **See also:** `protocol::Query` is the part that a shard gets, and [`Asked`](super::Asked) has
+//! the compiled lambdas.
+
+use super::bindings::{ByPurpose, compile};
+use super::{Lambda, Parameters, Program, Programs};
+use crate::types::{Result, Timestamp};
+
+/// Which documents a query returns, in which order and in which form. The default is all documents
+/// in the order of their ids.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QuerySpec {
+    /// The lambda that selects documents.
+    pub filter: Option<Lambda>,
+    /// The lambda that computes the key to sort by.
+    pub sort: Option<Lambda>,
+    /// Whether the largest key comes first. Without `sort` it has no effect.
+    pub descending: bool,
+    /// The number of results at the beginning that are left out.
+    pub skip: u64,
+    /// The largest number of results.
+    pub limit: Option<u64>,
+    /// The lambda whose value is returned instead of each document.
+    pub select: Option<Lambda>,
+    /// Whether the query fails when a lambda raises an exception.
+    pub strict: bool,
+    /// The values of names in all lambdas. Each must be used by one of them.
+    pub parameters: Parameters,
+}
+
+impl QuerySpec {
+    /// Compiles the lambdas, with the values of their parameters.
+    #[doc(hidden)]
+    pub fn compile(
+        &self,
+        programs: &Programs,
+        now: Timestamp,
+    ) -> Result<ByPurpose<Option<Program>>> {
+        let lambdas = [&self.filter, &self.sort, &self.select]
+            .map(|lambda| lambda.as_ref().map(|it| (it.text.as_str(), &it.parameters)));
+        compile(programs, lambdas, &self.parameters, now)
+    }
+
+    /// About how many bytes the values of the parameters have.
+    #[doc(hidden)]
+    pub fn parameter_bytes(&self) -> usize {
+        let lambdas = [&self.filter, &self.sort, &self.select].into_iter().flatten();
+        lambdas.map(|it| &it.parameters).chain([&self.parameters]).map(Parameters::size_bytes).sum()
+    }
+}

@@ -1,0 +1,26 @@
+//! Sorts any number of records within a fixed amount of memory: an external merge sort.
+//!
+//! ```text
+//! push ─► buffer ── full ─► sorted run ─► blocks in a temporary file ─┐
+//!            └───── at the end: a last run, in memory if it is small ─┴─► merge ─► pages
+//! ```
+//! - `records`: keys with values, and their merge. `key`: bytes that sort as values do.
+//! - `sorter`: makes the runs. `runs`: keeps and merges them.
+//!
+//! Sorts, groups and samples all are sorts of records, so they spill in the same way.
+
+pub(super) mod key;
+mod records;
+mod runs;
+mod sorter;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use records::append;
+pub use records::{Merger, Records};
+pub(super) use runs::{Runs, Sorted};
+pub(super) use sorter::Sorter;
+
+/// About how many bytes of records are passed on at once.
+#[doc(hidden)]
+pub const PAGE_BYTES: usize = 1 << 20;

@@ -1,0 +1,153 @@
+//! Records: pairs of a key and a value, one after the other in a buffer.
+//!
+//! ```text
+//! record   | key length u32 | value length u32 | key | value |
+//! ```
+//! Pages between nodes and blocks of temporary files have this form. Reading ends at bytes that are
+//! no record.
+
+use bytes::Bytes;
+
+use crate::codec::key::head;
+
+const HEADER_BYTES: usize = 8;
+
+/// Records that are read from the first to the last. Cheap to clone.
+#[derive(Clone, Default)]
+#[doc(hidden)]
+pub struct Records {
+    bytes: Bytes,
+    /// Where the next record begins.
+    at: usize,
+}
+
+/// One record.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub struct Record<'r> {
+    pub(crate) key: &'r [u8],
+    pub value: &'r [u8],
+    /// All of its bytes.
+    pub bytes: &'r [u8],
+}
+
+/// Appends a record whose value consists of these parts.
+#[inline]
+pub(crate) fn append(out: &mut Vec<u8>, key: &[u8], value: &[&[u8]]) {
+    let value_bytes: usize = value.iter().map(|part| part.len()).sum();
+    out.extend_from_slice(&(key.len() as u64 | (value_bytes as u64) << 32).to_le_bytes());
+    out.extend_from_slice(key);
+    for part in value {
+        out.extend_from_slice(part);
+    }
+}
+
+impl Record<'_> {
+    /// The record with which `bytes` begin.
+    #[inline]
+    pub(super) fn first(bytes: &[u8]) -> Option<Record<'_>> {
+        let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
+        let lengths = u64::from_le_bytes(*header);
+        let (key, rest) = rest.split_at_checked(lengths as u32 as usize)?;
+        let value = rest.get(..(lengths >> 32) as usize)?;
+        Some(Record { key, value, bytes: &bytes[..HEADER_BYTES + key.len() + value.len()] })
+    }
+}
+
+impl Records {
+    pub fn new(bytes: impl Into<Bytes>) -> Records {
+        Records { bytes: bytes.into(), at: 0 }
+    }
+
+    /// The bytes of the records that are left.
+    pub fn rest(&self) -> Bytes {
+        self.bytes.slice(self.at..)
+    }
+
+    /// The next record.
+    #[inline]
+    pub(crate) fn peek(&self) -> Option<Record<'_>> {
+        Record::first(&self.bytes[self.at..])
+    }
+
+    /// The next record, which is then no longer left.
+    #[inline]
+    pub fn take(&mut self) -> Option<Record<'_>> {
+        let record = Record::first(&self.bytes[self.at..])?;
+        self.at += record.bytes.len();
+        Some(record)
+    }
+
+    /// Takes the first `count` records, or all. Returns them, and how many they are.
+    pub fn take_first(&mut self, count: u64) -> (Records, u64) {
+        let (start, mut taken) = (self.at, 0);
+        while taken < count && self.take().is_some() {
+            taken += 1;
+        }
+        (Records::new(self.bytes.slice(start..self.at)), taken)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.peek().is_none()
+    }
+}
+
+/// Merges sorted inputs, each of which arrives page by page.
+#[derive(Default)]
+#[doc(hidden)]
+pub struct Merger {
+    /// The inputs that have records at hand. The one with the smallest key is the last.
+    inputs: Vec<Input>,
+}
+
+struct Input {
+    number: usize,
+    /// The first bytes of its next key, which mostly decide the order.
+    head: u64,
+    records: Records,
+}
+
+impl Merger {
+    /// Adds the next page of the input with this number. An empty page ends the input.
+    pub fn add(&mut self, number: usize, records: Records) {
+        let Some(Record { key, .. }) = records.peek() else { return };
+        let head = head(key);
+        let at = self.inputs.partition_point(|input| input.comes_after(head, key));
+        self.inputs.insert(at, Input { number, head, records });
+    }
+
+    /// Whether no input has records at hand.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.inputs.is_empty()
+    }
+
+    /// Moves the smallest records to `out`, until that has `max_bytes`. Stops earlier if an input
+    /// needs its next page, and returns the number of that input.
+    pub fn drain(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> Option<usize> {
+        while out.len() < max_bytes {
+            let (smallest, others) = self.inputs.split_last_mut()?;
+            out.extend_from_slice(smallest.records.take()?.bytes);
+            let Some(Record { key, .. }) = smallest.records.peek() else {
+                return self.inputs.pop().map(|input| input.number);
+            };
+
+            let head = head(key);
+            smallest.head = head;
+            if others.last().is_some_and(|next| !next.comes_after(head, key)) {
+                let at = others.partition_point(|input| input.comes_after(head, key));
+                self.inputs[at..].rotate_right(1);
+            }
+        }
+        None
+    }
+}
+
+impl Input {
+    #[inline]
+    fn comes_after(&self, head: u64, key: &[u8]) -> bool {
+        if self.head == head {
+            return self.records.peek().is_some_and(|record| record.key >= key);
+        }
+        self.head > head
+    }
+}

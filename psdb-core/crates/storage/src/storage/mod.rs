@@ -1,0 +1,72 @@
+//! Durable and ordered bytes: the write-ahead log, the B+ tree and the data directory.
+//!
+//! Storage has streams, records, keys and values. It does not know documents, queries or Raft: only
+//! the writer of a payload knows its meaning.
+//!
+//! - `memory_tree`: an ordered map in memory. A clone of it is a snapshot.
+//! - `store`: several B+ trees in one page file, which may be larger than memory. It uses `page`
+//!   (the format of pages), `pager` (the cache), `freelist`, `superblock` and `checkpoint`.
+//! - `wal`: one log for many streams, with group commit.
+//! - `directory`: which node a data directory belongs to. `headroom`: whether its disk has room.
+//!   `leftovers`: the room that interrupted writes still take.
+//! - `error`: the errors of all these modules.
+//!
+//! Invariants:
+//! 1. What was acknowledged is durable, and is there after any crash.
+//! 2. After an I/O error nothing is retried: the log or the store is poisoned, and its owner
+//!    reopens it.
+//! 3. Damaged bytes are reported with file and offset. Their content is never guessed. They are cut
+//!    off only if they can only be the unacknowledged end of a log that was not closed.
+//!
+//! **Not supported:** encryption, compression.
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod error;
+pub mod memory_tree;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod store;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod wal;
+
+mod checkpoint;
+mod directory;
+mod freelist;
+mod headroom;
+mod leftovers;
+mod page;
+mod pager;
+mod superblock;
+
+pub use directory::{
+    Reserve, check_not_discarded, hold_directory, lock_existing, read_note, write_note,
+};
+pub use headroom::{Claim, DiskRoom, FileRoom, fits_above_floor};
+pub use leftovers::cut_leftovers;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use memory_tree as btree;
+pub use memory_tree::{BPlusTree, NotAscending};
+pub use pager::without_waiting;
+pub use wal::lock_directory;
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use checkpoint::{Checkpoint, CheckpointStats};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use directory::{Directory, Identity};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use error::StorageError;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use page::{MAX_INLINE_BYTES, MAX_KEY_BYTES, PAGE_BYTES};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use pager::PageCache;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use store::{Direction, Draft, Estimate, Range, Snapshot, Store, StoreReport, Tree};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use superblock::MAX_NOTE_BYTES;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use wal::{Record, RecoveredStream, Wal, WalOptions, WalReport};
+
+/// The name of this module in log lines and their filters: its path in `psdb-core`.
+const LOG_TARGET: &str = "psdb_core::storage";
+
+#[cfg(test)]
+mod tests;
