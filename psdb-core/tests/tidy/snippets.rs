@@ -332,7 +332,8 @@ fn tests_and_readers_of_earlier_releases_may_use_texts() {
     let text = "fn a() { e.message == b }\n#[cfg(test)]\nfn c() { e.message == b }";
     let rule = error_text::decisions;
     assert_eq!(found(rule, "psdb-core/crates/base/src/types/error/mod.rs", text), ["1 error-text"]);
-    for free in ["src/types/error/released_texts.rs", "src/protocol/previous/a.rs", "tests/a.rs"] {
+    let released = "crates/base/src/types/error/released_texts.rs";
+    for free in [released, "src/protocol/previous/a.rs", "tests/a.rs"] {
         assert_eq!(found(rule, &format!("psdb-core/{free}"), text), NOTHING, "{free}");
     }
 }
