@@ -51,7 +51,8 @@
 //!
 //! These pages hide the items that only the programs of PSDB need, and methods that repeat another
 //! one. Those that release 0.1.2 had stay compatible. Hidden items that are newer are not API, and
-//! may change in any release. To see them, run `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`.
+//! may change in any release. To see them, run `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`;
+//! those of the lowest layers are on the pages of the inner crates.
 //!
 //! **See also:** the crate `psdb` for connections over a network, `psdb-server` and `psdb-cli` for
 //! programs, and `docs/architecture.md` for the layers of the modules.

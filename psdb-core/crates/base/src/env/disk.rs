@@ -28,6 +28,7 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum OpenMode {
     /// For reading; it must exist.
     Read,
@@ -39,6 +40,7 @@ pub enum OpenMode {
 
 /// Who else can have the lock of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Sharing {
     /// Others that share it too.
     Shared,
@@ -48,6 +50,7 @@ pub enum Sharing {
 
 /// The counters of a disk since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct DiskStats {
     /// Calls of [`File::write_at`].
     pub writes: u64,
@@ -61,6 +64,7 @@ pub struct DiskStats {
 
 /// The size of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Space {
     /// The size of the whole disk, in bytes.
     pub total_bytes: u64,
@@ -83,6 +87,7 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 /// Files and directories.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Creates a directory and its parents, durably. Does nothing if they exist.
     ///
@@ -192,6 +197,7 @@ pub trait Disk: Debug + Send + Sync + 'static {
 }
 
 /// An open file. Every read and write has an offset; there is no cursor.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait File: Debug + Send + Sync {
     /// Reads up to `buffer.len()` bytes at `offset`, and returns how many. Near the end of the file
     /// there are fewer, and 0 at the end or after it.

@@ -90,15 +90,12 @@ pub use sim_disk::{Fault, SimDisk};
 pub use task::{Task, TaskError};
 pub use wait::{Wait, each};
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use disk::{Disk, DiskStats, File, OpenMode, Sharing, Space};
+pub use instant::{Instant, sleep, sleep_until, timeout, timeout_at};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use instant::{Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use instant::{Sleep, Timeout};
 pub use real_disk::RealDisk;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use request::within_request;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use stop::Stop;
 
 use crate::types::{DocumentId, Timestamp};

@@ -13,6 +13,7 @@ tokio::task_local! {
 }
 
 /// Runs `work` for the request with this number.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub async fn within_request<F: Future>(number: u32, work: F) -> F::Output {
     REQUEST.scope(number, work).await
 }

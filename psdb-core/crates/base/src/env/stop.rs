@@ -14,6 +14,7 @@ use super::task::Task;
 
 /// Tells the tasks of a component that they must end.
 #[derive(Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Stop(watch::Sender<bool>);
 
 impl Default for Stop {

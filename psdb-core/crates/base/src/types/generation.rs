@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// How often a cluster was recovered from one surviving master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Generation(pub u32);
 
 impl Generation {

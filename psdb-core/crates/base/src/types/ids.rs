@@ -37,27 +37,33 @@ number_id!(
 );
 number_id!(
     /// One Raft group: 0 is the masters' metadata, shard `n` is group `n + 1`.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     GroupId(u64), ""
 );
 number_id!(
     /// A database. The id is never reused, so a worker with old metadata cannot write into a later
     /// database of the same name.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     DatabaseId(u64), ""
 );
 number_id!(
     /// The version of the shard map; it grows with every change of placement.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     Epoch(u64), ""
 );
 number_id!(
     /// A position in a Raft group's log, from 1.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     LogIndex(u64), ""
 );
 number_id!(
     /// A Raft term.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     Term(u64), ""
 );
 number_id!(
     /// One client session. It is a random number, chosen when the client is created.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     ClientId(u64), ""
 );
 
@@ -103,6 +109,7 @@ impl GroupId {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct NodeId(pub u64);
 
 impl NodeId {
@@ -203,6 +210,7 @@ text_id!(
 /// group that the client knew when it *first* sent the request. If the group has evicted the
 /// client's session after that index, it may have forgotten this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct RequestId {
     /// The client that sends the request.
     pub client: ClientId,

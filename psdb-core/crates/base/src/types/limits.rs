@@ -108,6 +108,7 @@ impl Default for Limits {
 /// assert!(psdb_core::validate_database_name("users-2").is_ok());
 /// assert!(psdb_core::validate_database_name("../users").is_err());
 /// ```
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_database_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         Err(Error::InvalidName { kind: "database name".into(), name: name.into(), reason })
@@ -137,6 +138,7 @@ pub fn validate_database_name(name: &str) -> Result<()> {
 /// assert!(psdb_core::validate_lock_name("jobs/nightly:report.pdf").is_ok());
 /// assert!(psdb_core::validate_lock_name("two words").is_err());
 /// ```
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         let name = name.chars().take(Limits::LOCK_NAME_BYTES).collect();
@@ -165,6 +167,7 @@ pub fn validate_lock_name(name: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_holder(holder: &str) -> Result<()> {
     let refuse = |reason: String| {
         let name = holder.chars().take(40).collect();
@@ -188,6 +191,7 @@ pub fn validate_lock_holder(holder: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidRequest`] with the limit that is broken.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_ttl(ttl: Duration) -> Result<()> {
     if ttl < Limits::LOCK_TTL_MIN || ttl > Limits::LOCK_TIME_MAX {
         return Err(Error::InvalidRequest {
@@ -207,6 +211,7 @@ pub fn validate_lock_ttl(ttl: Duration) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidRequest`] with the limit that is broken.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_wait(wait: Duration) -> Result<()> {
     if wait > Limits::LOCK_TIME_MAX {
         return Err(Error::InvalidRequest {
@@ -225,6 +230,7 @@ pub fn validate_lock_wait(wait: Duration) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_node_name(name: &str) -> Result<()> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     if (1..=64).contains(&name.len()) && name.bytes().all(allowed) {
@@ -242,6 +248,7 @@ pub fn validate_node_name(name: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the id's length.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_document_id(id: &str) -> Result<()> {
     if id.is_empty() || id.len() > Limits::ID_BYTES {
         let shown: String = id.chars().take(40).collect();
@@ -259,6 +266,7 @@ pub fn validate_document_id(id: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_index_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         let name = name.chars().take(40).collect();
@@ -297,6 +305,7 @@ pub fn validate_rule_name(name: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_field_path(path: &str) -> Result<()> {
     read_field_path(path).map(|_| ())
 }

@@ -34,7 +34,6 @@ pub use error::{CANCELLED, Case};
 pub use error::{Code, Error, Outcome, Result};
 pub use feature::Feature;
 pub use field_path::FieldPath;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use generation::Generation;
 pub use ids::{Address, DocumentId, IndexName, ShardId};
 pub use limits::Limits;
@@ -47,13 +46,10 @@ pub use timestamp::Timestamp;
 pub use value::Value;
 pub use value::compare_int_float;
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use ids::{ClientId, DatabaseId, Epoch, GroupId, LogIndex, NodeId, RequestId, Term};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use limits::{
     validate_database_name, validate_document_id, validate_field_path, validate_index_name,
     validate_lock_holder, validate_lock_name, validate_lock_ttl, validate_lock_wait,
     validate_node_name,
 };
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use {counted::counted, value::PyError};

@@ -6,13 +6,9 @@
 //!
 //! **See also:** `scripts/planted-bugs`, which looks for a seed that finds each of them.
 
-#![cfg_attr(
-    not(feature = "planted-bugs"),
-    allow(dead_code, unreachable_pub, reason = "without the feature the bugs are only named")
-)]
-
 /// A bug that tests must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum PlantedBug {
     /// The log is written, but not synced.
     NoSync,

@@ -55,6 +55,7 @@ impl<V: Into<Value>> From<Vec<V>> for Value {
 
 /// A Python exception raised by an operation on values.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct PyError {
     /// The exception's class, such as `TypeError`.
     pub kind: &'static str,

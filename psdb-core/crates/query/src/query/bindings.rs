@@ -125,6 +125,7 @@ pub(super) fn compile(
 
 /// The values of the parameters in the lambdas of a request, as a worker gets them.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Bindings(ByPurpose<Vec<(String, Value)>>);
 
 impl fmt::Debug for Bindings {

@@ -60,32 +60,20 @@ pub use patch::{check_names, computed_fields};
 pub use pending::PendingDocuments;
 pub use predicate::{Predicate, Verdict};
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use crate::types::PyError;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use bindings::Bindings;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use eval::exception::EvalError;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use eval::meter::Meter;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::aggregate::{Grouping, Groups, GroupsInOrder, Sum, group};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::brief::{Brief, BriefAnswer};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::selection::candidates;
 pub use execute::selection::{Among, Selection, select};
 pub use explain::analyze_spilling;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use explain::{Asked, analyze, explain};
 pub use lambda::Parameters;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use program::Program;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use program_cache::Programs;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use source::{
     Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
     SourceIndex,

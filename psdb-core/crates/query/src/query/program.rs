@@ -51,6 +51,7 @@ const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
 /// # Ok::<(), psdb_core::Error>(())
 /// ```
 #[derive(Clone)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Program(Arc<Instance>);
 
 // An evaluation changes nothing in its program, so a panic cannot damage it. Public types that hold

@@ -46,6 +46,7 @@ type Generation = SortedMap<Vec<u8>, Arc<Template>>;
 /// # Ok::<(), psdb_core::Error>(())
 /// ```
 #[derive(Clone, Default)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Programs(Arc<Mutex<Generations, rank::Programs>>);
 
 #[derive(Default)]

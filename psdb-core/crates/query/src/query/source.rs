@@ -16,10 +16,12 @@ use crate::codec::{EncodedDocument, ObjectRef};
 use crate::types::{DocumentId, IndexName, Result};
 
 /// An iterator over documents of a source.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type Documents<'a> = Box<dyn Iterator<Item = Result<EncodedDocument>> + 'a>;
 
 /// An entry of an index, borrowed from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Entry<'e> {
     /// The key. `codec::key` describes its form.
     pub key: &'e [u8],
@@ -28,9 +30,11 @@ pub struct Entry<'e> {
 }
 
 /// A function that is called with one entry after another, until it returns `Break`.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type LookAtEntry<'l> = dyn FnMut(Entry<'_>) -> Result<ControlFlow<()>> + 'l;
 
 /// An iterator over the ids of the documents that index entries belong to.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type Ids<'a> = Box<dyn Iterator<Item = Result<DocumentId>> + 'a>;
 
 /// How many documents [`Source::visit`] passes at once, unless a source has a better number.
@@ -38,6 +42,7 @@ const DOCUMENTS_PER_VISIT: usize = 16;
 
 /// The direction in which entries are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Direction {
     /// From the lowest key to the highest.
     Ascending,
@@ -47,6 +52,7 @@ pub enum Direction {
 
 /// An index of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct SourceIndex {
     /// Its name.
     pub name: IndexName,
@@ -60,6 +66,7 @@ pub struct SourceIndex {
 
 /// What a source knows about some entries of an index without reading them all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Estimate {
     /// About how many entries there are.
     pub entries: u64,
@@ -69,9 +76,11 @@ pub struct Estimate {
 }
 
 /// A function that is called with several documents at a time, until it returns `Break`.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type LookAtDocuments<'l> = dyn FnMut(&[ObjectRef<'_>]) -> Result<ControlFlow<()>> + 'l;
 
 /// Consecutive documents of a source, which any thread may read.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait Part: Send + Sync {
     /// Calls `look` with the documents in `_id` order.
     ///
@@ -85,6 +94,7 @@ pub trait Part: Send + Sync {
 }
 
 /// A snapshot of one database on one shard.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait Source: Send + 'static {
     /// The documents in `_id` order, beginning after the id `after`.
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a>;

@@ -40,6 +40,7 @@ const GENTLE_PAGES_PER_SYNC: usize = 16;
 
 /// What was written for a checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct CheckpointStats {
     /// The number of the checkpoint. The next one has the next number.
     pub generation: u64,
@@ -49,6 +50,7 @@ pub struct CheckpointStats {
 
 /// A checkpoint that was begun and has to be written.
 #[must_use = "a checkpoint that is not written stops its store"]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Checkpoint {
     pub(super) shared: Arc<Shared>,
     pub(super) generation: u64,

@@ -68,6 +68,7 @@ const LOCK_RETRY: Duration = Duration::from_millis(10);
 
 /// The node and the cluster that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Identity {
     /// The node's name.
     pub node: String,
@@ -93,6 +94,7 @@ impl Identity {
 
 /// An open data directory.
 #[derive(Clone)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Directory {
     env: Env,
     path: PathBuf,

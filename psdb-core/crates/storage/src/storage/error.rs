@@ -15,6 +15,7 @@ use crate::types::{Error, Outcome};
 /// An error of the storage layer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum StorageError {
     /// The operating system refused an operation. Repair the cause, which is in `source`, and
     /// reopen the store. It is unknown whether the data that was being written is durable.

@@ -48,21 +48,13 @@ pub use memory_tree::{BPlusTree, NotAscending};
 pub use pager::without_waiting;
 pub use wal::lock_directory;
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use checkpoint::{Checkpoint, CheckpointStats};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use directory::{Directory, Identity};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use error::StorageError;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use page::{MAX_INLINE_BYTES, MAX_KEY_BYTES, PAGE_BYTES};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use pager::PageCache;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use store::{Direction, Draft, Estimate, Range, Snapshot, Store, StoreReport, Tree};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use superblock::MAX_NOTE_BYTES;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use wal::{Record, RecoveredStream, Wal, WalOptions, WalReport};
 
 /// The name of this module in log lines and their filters: its path in `psdb-core`.

@@ -35,6 +35,7 @@ const MAGIC: &[u8; 8] = b"PSDBPAGE";
 const VERSION: u32 = 1;
 const NOTE: usize = 84;
 /// The most bytes of a checkpoint's note.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub const MAX_NOTE_BYTES: usize = 4096;
 
 /// Where the superblock of a slot begins, in bytes.

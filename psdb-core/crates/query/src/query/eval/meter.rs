@@ -29,6 +29,7 @@ const MAX_CHUNK_BYTES: usize = 16 << 10;
 
 /// The budgets of one query on one shard.
 #[derive(Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Meter {
     /// The steps that are left of the present slice.
     slice: Cell<u64>,

@@ -22,6 +22,7 @@ const MAX_VALUE_BYTES: usize = 4 << 10;
 
 /// A query that may be brief.
 #[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Brief<'q> {
     #[doc(hidden)]
     pub asked: Asked<'q>,
@@ -37,6 +38,7 @@ pub struct Brief<'q> {
 
 /// The whole answer to a [`Brief`] query.
 #[derive(Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct BriefAnswer {
     /// The results, unless they were counted. They may share pages with their source.
     #[doc(hidden)]

@@ -29,6 +29,7 @@ use remaining_filter::residual;
 
 /// A query that is to be explained.
 #[derive(Clone, Copy, Debug, Default)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Asked<'q> {
     /// The lambda that selects documents.
     pub filter: Option<&'q Program>,
@@ -60,6 +61,7 @@ impl<'q> Asked<'q> {
 /// # Errors
 ///
 /// The errors of counting the entries of indexes.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
     let query = &query.with_constants();
     let chosen = choose(source, query.plan_request())?;
@@ -72,6 +74,7 @@ pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
 /// # Errors
 ///
 /// The errors of running the query.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn analyze<S: Source>(
     source: S,
     query: &Asked<'_>,

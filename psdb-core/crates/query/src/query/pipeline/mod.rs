@@ -30,10 +30,8 @@ mod spec;
 pub use group::Reducer;
 pub use join::{JOIN_BYTES, Table};
 pub use part::PartRun;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use part::ShardPart;
 pub use plan::{Plan, Planned};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use report::Report;
 pub use row::{check_rows, records_of, value_of};
 pub use runner::{Progress, Runner};

@@ -34,6 +34,7 @@ const PAGE_RECORDS: u64 = 2_000;
 
 /// The first steps of a pipeline, as each shard gets them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct ShardPart {
     #[doc(hidden)]
     pub segment: Segment,

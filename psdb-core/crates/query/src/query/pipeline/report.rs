@@ -6,6 +6,7 @@ use crate::types::DocumentId;
 
 /// The counts of some steps. Those of other steps, and of other shards, can be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Report {
     /// On how many results a lambda raised an exception.
     #[doc(hidden)]

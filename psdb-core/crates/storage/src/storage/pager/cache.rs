@@ -46,6 +46,7 @@ const CLEAN_DIVISOR: usize = 8;
 
 /// Pages in memory, shared by all stores that are opened with clones of it.
 #[derive(Clone)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct PageCache(Arc<Shared>);
 
 struct Shared {

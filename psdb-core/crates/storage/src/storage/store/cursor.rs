@@ -21,6 +21,7 @@ use crate::storage::pager::Pager;
 
 /// The order in which a range returns its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Direction {
     /// From the lowest key to the highest.
     Ascending,
@@ -32,6 +33,7 @@ type Limit = Bound<Vec<u8>>;
 
 /// Entries of a tree between two keys; see [`Snapshot::range`].
 #[derive(Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Range {
     snapshot: Snapshot,
     direction: Direction,

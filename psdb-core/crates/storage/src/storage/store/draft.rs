@@ -24,6 +24,7 @@ use crate::storage::pager::{PageCache, Pager};
 /// A new page file that does not have its name yet.
 #[derive(Debug)]
 #[must_use = "a draft that is not published is gone after the next start"]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Draft {
     disk: Arc<dyn Disk>,
     part: PathBuf,

@@ -150,6 +150,7 @@ pub struct StoreStats {
 /// assert_eq!(store.entries(b"by year"), 1, "later changes are only in the owner's log");
 /// # Ok::<(), psdb_core::storage::StorageError>(())
 /// ```
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Store {
     shared: Arc<Shared>,
     catalog: Catalog,

@@ -22,6 +22,7 @@ use crate::storage::pager::Pager;
 
 /// All trees of a store at one moment, for any number of threads.
 #[derive(Clone)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Snapshot(Arc<Inner>);
 
 struct Inner {
@@ -224,6 +225,7 @@ impl UpperPages {
 
 /// One tree of a snapshot. It is empty if the snapshot has no such tree.
 #[derive(Clone, Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Tree {
     snapshot: Snapshot,
     root: Root,

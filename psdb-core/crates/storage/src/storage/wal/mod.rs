@@ -79,6 +79,7 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The sizes of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct WalOptions {
     /// When a segment has reached this many bytes, a new one begins; 16 MiB by default.
     /// The first segments are smaller: 64 KiB, then twice as much each time.
@@ -99,6 +100,7 @@ impl Default for WalOptions {
 
 /// What a stream held when the log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct RecoveredStream {
     /// The highest purged index, and the note that was written with it.
     pub floor: Option<(u64, Bytes)>,
@@ -133,6 +135,7 @@ pub struct WalStats {
 
 /// The result of [`Wal::check`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct WalReport {
     /// Segments that exist.
     pub segments: u64,
@@ -172,6 +175,7 @@ pub struct WalReport {
 /// # }
 /// ```
 #[derive(Clone)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Wal {
     handle: Arc<Handle>,
 }

@@ -29,6 +29,7 @@ use crate::query::{Meter, Program};
 use crate::types::{DocumentId, Result};
 
 /// Groups that are read from a source in the order of their keys.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct GroupsInOrder<S> {
     source: S,
     filter: Option<Program>,

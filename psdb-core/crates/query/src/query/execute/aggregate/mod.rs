@@ -104,6 +104,7 @@ impl Aggregate {
 
 /// A compiled request to group documents.
 #[derive(Clone, Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Grouping {
     key: Program,
     aggregate: Aggregate,
@@ -211,6 +212,7 @@ impl Eq for GroupKey {}
 
 /// The groups of some documents. They can be merged with the groups of others.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Groups {
     groups: BTreeMap<GroupKey, Group>,
     bytes: u64,
@@ -380,6 +382,7 @@ fn evaluate_document(
 /// # Errors
 ///
 /// [`Error::QueryLimit`] when the evaluation exceeds a limit, or the groups take too much memory.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn group<S: Source>(
     source: &S,
     filter: Option<&Program>,

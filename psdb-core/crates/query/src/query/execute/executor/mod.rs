@@ -58,6 +58,7 @@ const MAX_TOP_RESULTS: u64 = 1_000;
 
 /// The documents on which a lambda raised, and which therefore do not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Skipped {
     /// How many there are so far.
     pub count: u64,
@@ -69,6 +70,7 @@ pub struct Skipped {
 
 /// One result of a query.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Found {
     /// The key that the results are sorted by, if the query has an order. If the lambda returns a
     /// time, the key is a text that sorts in the same order as the times.
@@ -81,6 +83,7 @@ pub struct Found {
 
 /// One page of results.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Results {
     /// The results, in the query's order.
     pub found: Vec<Found>,
@@ -92,6 +95,7 @@ pub struct Results {
 
 /// The result of [`count`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Counted {
     /// How many documents match.
     pub count: u64,
@@ -100,6 +104,7 @@ pub struct Counted {
 }
 
 /// A running query. It owns its source, so it can wait between two pages.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Execution<S: Source> {
     source: S,
     lambdas: Lambdas,
@@ -225,6 +230,7 @@ impl Skipped {
 /// # Errors
 ///
 /// [`Error::QueryLimit`] when the evaluation exceeds a limit.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted> {
     count_within(source, filter, &Meter::default())
 }
@@ -234,6 +240,7 @@ pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted>
 /// # Errors
 ///
 /// The same as [`count`], and [`Error::QueryLimit`] when the query is cancelled.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn count_within<S: Source>(
     source: &S,
     filter: Option<&Program>,
