@@ -373,6 +373,17 @@ async fn a_new_cluster_of_both_releases_has_the_features_of_the_older_one() {
     let mut shop = Shop::open(&client, 2, Pace::default()).await;
     shop.use_at([&cluster.clients["m3"], &cluster.clients["w1"]]).await;
     shop.close(&cluster.clients["m3"]).await;
+
+    // A new node knows a key that an old one has used, also if the repeat is not marked as one.
+    let notes = client.database("notes");
+    let request_id = Some(v1::RequestId { id: "on".into(), ..Default::default() });
+    let on = v1::EnableFeedRequest { database: "notes".into(), request_id, ..Default::default() };
+    let mut old = FeedServiceClient::new(channel(&cluster.clients["m3"]).await);
+    old.enable_feed(on.clone()).await.expect("it is switched on");
+    notes.disable_feed().await.expect("it is switched off");
+    let mut new = FeedServiceClient::new(channel(&cluster.clients["w1"]).await);
+    new.enable_feed(on).await.expect("it is answered");
+    assert!(notes.feed_info().await.expect("it answers").is_none(), "it was applied again");
 }
 
 #[tokio::test(flavor = "multi_thread")]

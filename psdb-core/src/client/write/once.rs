@@ -98,14 +98,9 @@ impl Database {
 
             match note.as_deref().map(frame::decode::<Completed>) {
                 Some(Ok(first)) => return first.answer(content, (self.name(), database)).map(Some),
-                // Release 0.1.2 has left it, maybe for another change or an earlier database.
-                Some(Err(_)) if key.is_retry() => return Ok(None),
-                Some(Err(_)) => {
-                    return match change.await {
-                        Err(Error::DatabaseExists { .. }) => Ok(None),
-                        changed => changed.map(Some),
-                    };
-                }
+                // Release 0.1.2 has left it, and has not noted for which change. To apply this one
+                // again could bring back a dropped expiry, so it counts as repeated, as it did there.
+                Some(Err(_)) => return Ok(None),
                 None => {
                     let remembers = Name { key: name }.check_memory(self.router(), call.deadline);
                     remembers.await.map_err(unsent)?;
