@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use psdb_core::client::{Database, IndexState};
+use psdb_core::client::{Database, Expiry, IndexState};
 use psdb_core::env::{Disk, OpenMode, SimDisk};
 use psdb_core::protocol::ProblemKind;
 use psdb_core::raft::{RaftConfig, Role};
-use psdb_core::{Cluster, Error, ShardId};
+use psdb_core::{Cluster, Code, Error, Outcome, ShardId};
 use serde_json::{Value, json};
 
 use crate::disk_full::limit_disk;
@@ -165,6 +165,11 @@ async fn without_room_anywhere_deletions_work_and_an_index_says_that_it_waits() 
     assert!(matches!(created, Err(Error::DiskFull { .. })), "{created:?}");
     assert!(notes.lack_of_space().await.is_some());
     reports(&cluster, ProblemKind::IndexWaits).await;
+
+    // An expiry waits for its index too. It will delete documents, so it must not seem refused.
+    let waiting = notes.set_expiry(Expiry::at("until")).await.expect_err("it waits for room");
+    assert_eq!((waiting.code(), waiting.outcome()), (Code::ResourceExhausted, Outcome::Unknown));
+    assert!(notes.constraints().await.expect("lists").expiry.is_some());
 
     // Two of three are enough.
     disks[0].set_capacity(None);

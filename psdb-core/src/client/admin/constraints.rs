@@ -299,7 +299,8 @@ impl Database {
             let mut is_built = self.define(&name, expiry.as_ref()).await?;
             let mut wait = BuildWait::new();
             while !is_built {
-                wait.pause(self).await?;
+                // It stays defined, and begins when its index has found room.
+                wait.pause(self).await.map_err(Error::unsettled)?;
                 is_built = self.await_shards(&name).await?;
             }
             Ok(())

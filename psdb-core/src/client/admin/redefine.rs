@@ -104,10 +104,13 @@ impl Database {
         let env = self.router().env();
         let deadline = self.router().deadline(self.timeout());
         let mut pause = FIRST_PAUSE;
+        // The masters have the change already, so no failure here means that it was not applied.
+        let too_late = |error: Error| if error.is_retryable() { error.unsettled() } else { error };
         loop {
-            let wanted = self.definitions().await?.into_iter().find(|it| it.name == *name);
+            let defined = self.definitions().await.map_err(too_late)?;
+            let wanted = defined.into_iter().find(|it| it.name == *name);
             let wanted = wanted.map(|definition| definition.fields);
-            let statuses = self.index_statuses().await?.into_iter();
+            let statuses = self.index_statuses().await.map_err(too_late)?.into_iter();
             let parts: Vec<_> =
                 statuses.map(|all| all.into_iter().find(|it| it.name == *name)).collect();
             if parts.iter().all(|part| part.as_ref().map(|it| &it.fields) == wanted.as_ref()) {
