@@ -44,7 +44,7 @@ const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
 /// How long one heartbeat may take, with the search for the leading master.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) struct Heartbeats {
+struct Heartbeats {
     core: Arc<Core>,
     masters: LeaderCaller,
     /// The masters of the last answer, then the configured ones.
@@ -52,7 +52,7 @@ pub(super) struct Heartbeats {
 }
 
 impl Heartbeats {
-    pub(super) fn new(core: Arc<Core>) -> Heartbeats {
+    fn new(core: Arc<Core>) -> Heartbeats {
         let masters = LeaderCaller::new(core.env.clone(), core.transport.clone());
         let addresses = core.options.masters.clone();
         Heartbeats { core, masters, addresses }
@@ -61,7 +61,7 @@ impl Heartbeats {
     /// Runs until the worker stops. A stop interrupts requests and pauses. It does not interrupt
     /// the changes that an answer requires, which could leave a replica half started or half
     /// removed.
-    pub(super) async fn run(mut self) {
+    async fn run(mut self) {
         let core = self.core.clone();
         let mut last_report = None;
         let mut damage = Vec::new();
@@ -214,12 +214,23 @@ impl Heartbeats {
     }
 }
 
-/// Ends this worker if its masters are too old.
-pub(super) async fn refuse_old_masters(core: Arc<Core>) {
+/// Sends heartbeats, unless the masters are too old. Then it ends this worker.
+pub(super) async fn run(core: Arc<Core>) {
     let has_joined = core.directory.identity().cluster.is_some();
-    let checked = check_masters(&*core.transport, &core.options.masters, has_joined);
-    if let Some(Err(refusal)) = core.stop.unless(checked).await {
+    let refuses = async {
+        let checked = check_masters(&*core.transport, &core.options.masters, has_joined);
+        let Some(Err(refusal)) = core.stop.unless(checked).await else { return false };
         core.refusal.send_replace(Some(refusal));
+        true
+    };
+    let heartbeats = Heartbeats::new(core.clone()).run();
+
+    // A member does not wait for the answers. A new worker has to: its first heartbeat would leave
+    // a dead worker in a cluster that it refuses.
+    if has_joined {
+        tokio::join!(biased; heartbeats, refuses);
+    } else if !refuses.await {
+        heartbeats.await;
     }
 }
 

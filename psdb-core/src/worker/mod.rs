@@ -80,7 +80,6 @@ use commits::LocalWrites;
 use cursors::Cursors;
 use expiry::Expiry;
 use feed::Feeds;
-use heartbeat::Heartbeats;
 use intent_wait::IntentWait;
 use replicas::{Failure, Replicas};
 use slow_queries::SlowQueries;
@@ -266,14 +265,13 @@ impl Worker {
         Ok(Worker { core, tasks: Mutex::default() })
     }
 
-    /// Starts the worker's own tasks. The first heartbeat is sent at once.
+    /// Starts the worker's own tasks.
     pub(crate) fn begin_duties(&self) {
         let core = &self.core;
-        let heartbeats = core.env.spawn(Heartbeats::new(core.clone()).run());
+        let heartbeats = core.env.spawn(heartbeat::run(core.clone()));
         let builder = core.env.spawn(index_builder::run(core.clone()));
         let recovery = core.env.spawn(transactions::recovery::run(core.clone()));
-        let releases = core.env.spawn(heartbeat::refuse_old_masters(core.clone()));
-        *self.tasks.lock() = vec![heartbeats, builder, recovery, releases];
+        *self.tasks.lock() = vec![heartbeats, builder, recovery];
     }
 
     /// Waits until the worker has followed a map, and has tried to start its replicas.

@@ -379,6 +379,12 @@ async fn upgrade_at_once(commit: &str) {
         insert_some(name);
     }
 
+    // A new worker is refused before the masters get to know it.
+    let ended = cluster.describe_newcomer("w9").0.run();
+    assert_eq!(ended.status.code(), Some(78), "{ended:?}");
+    let workers = client.workers().await.expect("the masters answer");
+    assert!(workers.iter().all(|worker| worker.name != "w9"), "{workers:?}");
+
     // A master and a worker are late, and the others need not wait for them.
     cluster.stop_for(BINARY).await;
     for name in ["m1", "m2", "w1", "w2"] {

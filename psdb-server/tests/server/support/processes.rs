@@ -236,6 +236,15 @@ impl Processes {
 
     /// Starts one more node: a worker, or a master that waits to be added.
     pub(crate) async fn add(&mut self, name: &str) {
+        let (mut process, place) = self.describe_newcomer(name);
+        process.start().await;
+        self.clients.insert(name.to_owned(), place.clients);
+        self.peers.insert(name.to_owned(), place.peers);
+        self.nodes.insert(name.to_owned(), process);
+    }
+
+    /// One more node, which does not run yet, and its addresses.
+    pub(crate) fn describe_newcomer(&self, name: &str) -> (Process, Place) {
         let mut ports = free_ports(2).into_iter();
         let mut address = || format!("127.0.0.1:{}", ports.next().expect("one for each"));
         let clients = address();
@@ -247,8 +256,6 @@ impl Processes {
             (name.clone(), Place { command: Vec::new(), clients: clients.clone(), peers })
         };
         let mut places: BTreeMap<String, Place> = self.clients.iter().map(place).collect();
-        self.clients.insert(name.to_owned(), clients.clone());
-        self.peers.insert(name.to_owned(), peers.clone());
         places.insert(name.to_owned(), Place { command: Vec::new(), clients, peers });
 
         let mut command = command(name, &places, 1, self.directory.path());
@@ -257,9 +264,7 @@ impl Processes {
         }
 
         let errors = self.directory.path().join(format!("{name}.err"));
-        let mut process = Process::new(command, errors);
-        process.start().await;
-        self.nodes.insert(name.to_owned(), process);
+        (Process::new(command, errors), places.remove(name).expect("it was inserted"))
     }
 
     /// Starts every node that does not run.
