@@ -15,7 +15,7 @@ use crate::failure::Failure;
 /// The options of the command line.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SecurityArguments {
-    /// Encrypt connections, and trust nodes with a certificate of this authority [env: PSDB_CA]
+    /// Encrypt connections, and trust nodes with a certificate of this CA [env: PSDB_CA]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// Show the nodes this certificate [env: PSDB_CERT]

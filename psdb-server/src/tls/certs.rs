@@ -45,7 +45,7 @@ const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// What to make.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CertsArguments {
-    /// The directory for the files. An authority in it is used, and never replaced.
+    /// The directory for the files. A CA in it is used, and never replaced.
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
     /// The nodes that get a new key and certificate. With only --clients, existing nodes keep
