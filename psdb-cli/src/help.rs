@@ -560,9 +560,9 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "snapshot",
         "snapshot COMMAND",
         "run a query or an export that sees a consistent snapshot of all shards",
-        "Without it, a query on a cluster sees a separate snapshot of each shard, and so it can see \
-         a part of a transaction. COMMAND is count, describe, distinct, export, from, group, query \
-         or readall.\n\n  \
+        "Without it, a query on a cluster sees a separate snapshot of each shard, and so it can \
+         see a part of a transaction. COMMAND is count, describe, distinct, export, from, group, \
+         query or readall.\n\n  \
          snapshot group 'lambda d: 0' sum 'lambda d: d[\"balance\"]'\n  snapshot export bank.ndjson",
     ),
     topic(
@@ -573,8 +573,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "The database serves meanwhile. Each shard is saved from a snapshot. The directory \
          can have earlier backups of the same cluster: then only documents in changed or damaged \
          blocks are written. A backup that was interrupted continues when the command is repeated. \
-         It needs the permission 'read' for all databases. Without the permission 'cluster' it has no users, \
-         and is partial.\n\n\
+         It needs the permission 'read' for all databases. Without the permission 'cluster' it has \
+         no users, and is partial.\n\n\
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
          has to match every document of a database. A large backup needs in=SCRATCH, a new \
@@ -591,9 +591,9 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "restore the newest backup of a directory, or backup N: all databases, or only some",
         "The databases must not exist yet. The cluster can have any number of nodes and shards. \
          Documents keep their versions and times. Users that are missing are added, unless you name \
-         databases. It needs the permission 'admin' for all databases, or for the only one you name. \
-         A restore that was interrupted continues when the command is repeated. \
-         --abandon ends it instead, and deletes the databases that it has created.\n\n  \
+         databases. It needs the permission 'admin' for all databases, or for the only one you \
+         name. A restore that was interrupted continues when the command is repeated. --abandon \
+         ends it instead, and deletes the databases that it has created.\n\n  \
          restore /backups/films\n  restore /backups/films number=3 films\n  restore --abandon",
     ),
     topic("workers", "workers", "show the workers and how much data they have", ""),
@@ -654,10 +654,10 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "user",
         "user create NAME [PERMISSION ...] | list | passwd NAME | grant NAME PERMISSION | revoke NAME PERMISSION | delete NAME [--yes] | token create USER NAME [ttl=720h] | token revoke USER NAME | require on|off",
         "manage the users of a cluster, what they may do, and the tokens of programs",
-        "A PERMISSION is read, write or admin for all databases, read:NAME for a single one, or cluster \
-         for nodes and users. 'create' and 'passwd' ask for the password, or read it from \
-         PSDB_NEW_PASSWORD or password_file=FILE. A token has the permissions of its user and is shown \
-         only once. After 'require on', requests without a user are refused.\n\n  \
+        "A PERMISSION is read, write or admin for all databases, read:NAME for a single one, or \
+         cluster for nodes and users. 'create' and 'passwd' ask for the password, or read it from \
+         PSDB_NEW_PASSWORD or password_file=FILE. A token has the permissions of its user and is \
+         shown only once. After 'require on', requests without a user are refused.\n\n  \
          user create ada write:films\n  user token create ada nightly ttl=24h",
     ),
     topic(
@@ -672,8 +672,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "console",
         "console [--port N]",
         "look at the data and the cluster in a browser",
-        "It listens on 127.0.0.1, and prints a link with a secret that has all your permissions. The \
-         shell goes on beside it; as a single command it ends with Ctrl-C.\n\n  \
+        "It listens on 127.0.0.1, and prints a link with a secret that has all your permissions. \
+         The shell goes on beside it; as a single command it ends with Ctrl-C.\n\n  \
          console\n  console --port 8080",
     ),
     dev("kill", "kill NODE", "stop a node as a crash does", ""),

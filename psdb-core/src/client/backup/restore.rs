@@ -501,9 +501,11 @@ type Target = Arc<Route>;
 /// What a restore does, with the permission that it needs.
 pub(super) fn action_of(single: Option<&str>) -> String {
     match single {
-        Some(name) => format!("restore database '{name}': that needs the permission 'admin:{name}'"),
-        None => "restore a backup: that needs the permission 'admin' for all databases; with the permission \
-                 for one database, name only that one"
+        Some(name) => {
+            format!("restore database '{name}': that needs the permission 'admin:{name}'")
+        }
+        None => "restore a backup: that needs the permission 'admin' for all databases; with the \
+                 permission for one database, name only that one"
             .into(),
     }
 }

@@ -328,8 +328,8 @@ impl Client {
     pub async fn abandon_restore(&self) -> Result<Option<Vec<String>>> {
         self.scope.check_alone("abandoning a restore")?;
         let client = self.for_many_writes();
-        let action = "abandon a restore that its user has not begun: that needs the permission 'admin' \
-                      for all databases";
+        let action = "abandon a restore that its user has not begun: that needs the permission \
+                      'admin' for all databases";
         client.abandon().await.map_err(|error| denied_as(action, error))
     }
 

@@ -98,8 +98,8 @@ impl Database {
 
             match note.as_deref().map(frame::decode::<Completed>) {
                 Some(Ok(first)) => return first.answer(content, (self.name(), database)).map(Some),
-                // Release 0.1.2 has left it, and has not noted for which change. To apply this one
-                // again could bring back a dropped expiry, so it counts as repeated, as it did there.
+                // Release 0.1.2 has left it, and has not noted for which change. It counts as
+                // this one, as it did there: applying it again could bring back a dropped expiry.
                 Some(Err(_)) => return Ok(None),
                 None => {
                     let remembers = Name { key: name }.check_memory(self.router(), call.deadline);

@@ -31,7 +31,10 @@ impl Difference {
         let before = self.0.swap(millis, Ordering::Relaxed);
         match (is_wrong(before), is_wrong(millis)) {
             (false, true) => {
-                tracing::warn!(target: LOG_TARGET, "{}: compare it with a time server", described(millis));
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "{}: compare it with a time server", described(millis)
+                );
             }
             (true, false) => {
                 tracing::info!(target: LOG_TARGET, "the clock of this node is right again");

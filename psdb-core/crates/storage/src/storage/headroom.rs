@@ -204,7 +204,10 @@ impl FileRoom {
         let was_denied = self.is_denied.swap(!is_promised, Ordering::Relaxed);
         if !is_promised && !was_denied {
             let dir = self.headroom.dir.display();
-            tracing::warn!(target: LOG_TARGET, %dir, bytes, "a checkpoint waits for room; the log has its changes");
+            tracing::warn!(
+                target: LOG_TARGET, %dir, bytes,
+                "a checkpoint waits for room; the log has its changes"
+            );
         }
         is_promised
     }

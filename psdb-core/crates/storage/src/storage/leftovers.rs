@@ -30,7 +30,10 @@ pub fn cut_leftovers(disk: &dyn Disk, folder: &Path, mut max_bytes: u64) {
         match cut(disk, &path, needed_bytes, max_bytes) {
             Ok(freed_bytes) => max_bytes -= freed_bytes,
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, path = %path.display(), %error, "could not cut a file");
+                tracing::debug!(
+                    target: LOG_TARGET, path = %path.display(), %error,
+                    "could not cut a file"
+                );
             }
         }
     }

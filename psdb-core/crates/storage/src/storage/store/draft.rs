@@ -94,7 +94,10 @@ impl Draft {
     #[doc(hidden)]
     pub fn abandon(&self) {
         if let Err(error) = self.disk.remove(&self.part) {
-            tracing::debug!(target: LOG_TARGET, %error, "could not remove a temporary file; the next start will");
+            tracing::debug!(
+                target: LOG_TARGET, %error,
+                "could not remove a temporary file; the next start will"
+            );
         }
     }
 

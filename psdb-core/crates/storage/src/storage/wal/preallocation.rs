@@ -173,7 +173,10 @@ impl Preallocator {
         let path = self.dir.join(unfinished_name(number));
         match self.try_fill(disk, &path, number, due) {
             Err(StorageError::Io { source, .. }) if is_full(&source) => {
-                tracing::warn!(target: LOG_TARGET, dir = %self.dir.display(), "no room to prepare a log segment");
+                tracing::warn!(
+                    target: LOG_TARGET, dir = %self.dir.display(),
+                    "no room to prepare a log segment"
+                );
                 self.given_up = number;
                 self.discard(disk)
             }

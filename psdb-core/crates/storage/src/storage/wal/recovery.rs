@@ -280,7 +280,10 @@ impl LastSegment {
         stats.torn_bytes = torn_bytes;
         if torn_bytes > 0 {
             let path = path.display();
-            tracing::warn!(target: LOG_TARGET, %path, offset = end, torn_bytes, "cutting a torn batch off the log");
+            tracing::warn!(
+                target: LOG_TARGET, %path, offset = end, torn_bytes,
+                "cutting a torn batch off the log"
+            );
         }
 
         // The last batch is the checkpoint: create the segment again.
