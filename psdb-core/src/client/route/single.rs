@@ -85,7 +85,8 @@ pub(crate) async fn read(
 
     let answer = router.ask_leader(shard, &request.into(), deadline).await;
     let documents = match answer.map(|it| shard_calls::GetFirst::response(shard, it.response)) {
-        Ok(documents) => documents?,
+        Ok(Ok(documents)) if documents.len() <= count => documents,
+        Ok(_) => return Err(shard_calls::unexpected(shard)),
         // One of the documents may be damaged.
         Err(error) if count > 1 && !error.is_retryable() => Vec::new(),
         Err(error) => return Err(error),

@@ -144,7 +144,9 @@ mod tests {
         let (name, fields, lambda) = ("n", &["a".to_owned()][..], "lambda d: d['a']");
         let pending = |was_ordinary| Some(Pending { attempt: 7, was_ordinary });
         let feed = FeedSettings { id: 1, age_millis: 2000, bytes: 3000, shards: 4 };
+
         for (definition, form) in [
+            // Indexes keep their names.
             (Definition::Index { name, fields }, carried("n", &["a"])),
             (
                 Definition::Unique { name, fields, condition: None, pending: None },
@@ -168,6 +170,7 @@ mod tests {
                     ],
                 ),
             ),
+            // The others have reserved names.
             (
                 Definition::Rule { name, lambda, pending: None },
                 carried("\0rule n", &["\0\0rule lambda d: d['a']"]),
