@@ -169,10 +169,12 @@ async fn rules_have_limits_of_their_own() {
     let items = create.await.expect("creates");
 
     let long = format!("lambda d: d != '{}'", "x".repeat(Limits::RULE_BYTES));
+    let dense = format!("lambda d:d['n'] in[{}]", "1,".repeat(Limits::RULE_BYTES / 2 - 20));
     for (name, rule, why) in [
         ("", STOCK, "rule name"),
         ("a\nb", STOCK, "rule name"),
         ("r", &long, "the limit is 4096"),
+        ("r", &dense, "bytes with the usual spaces and quotes; the limit is 4096"),
         ("r", "lambda d: d['n'] ** 2 > 1", "cannot use 're' or powers"),
         ("r", "lambda d: re.match('a', d['n'])", "cannot use 're' or powers"),
         ("r", "lambda d: unknown", "unknown"),

@@ -39,13 +39,13 @@ impl Predicate {
     ///
     /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] if it is too long.
     pub fn checked(text: &str) -> Result<String> {
-        check_length(text)?;
+        check_length(text, "")?;
         let program = Program::compile(text)?;
         if let Some((column, word)) = refused_word(&lexer::tokens(text)?) {
             let hint = Some("compute the result before the write, and store it in a field");
             return Err(invalid(format!("a rule or a condition cannot use {word}"), column, hint));
         }
-        check_length(program.text())?;
+        check_length(program.text(), " with the usual spaces and quotes")?;
         Ok(program.text().to_owned())
     }
 
@@ -93,11 +93,12 @@ impl fmt::Display for Verdict {
     }
 }
 
-fn check_length(text: &str) -> Result<()> {
+/// `form` says how `text` differs from what the user wrote.
+fn check_length(text: &str, form: &str) -> Result<()> {
     let (bytes, limit) = (text.len(), Limits::RULE_BYTES);
     if bytes <= limit {
         return Ok(());
     }
-    let reason = format!("a rule or a condition of {bytes} bytes; the limit is {limit}");
+    let reason = format!("a rule or a condition of {bytes} bytes{form}; the limit is {limit}");
     Err(Error::InvalidRequest { reason })
 }
