@@ -119,7 +119,7 @@ impl RouterCore {
             let level = match group.shard() {
                 Some(shard) => self.ask_shard(shard, shard_calls::GetLevel {}, deadline).await,
                 None => {
-                    // Not `ask_masters`, which may ask for the level itself.
+                    // Not `ask_masters`: it may fetch the map, and with it the level.
                     let (body, mut attempts) =
                         (MasterRequest::GetLevel.to_frame(), Attempts::default());
                     let answer = self.call_masters(body, deadline, &mut attempts).await;
