@@ -96,7 +96,8 @@ impl Databases {
         background: bool,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
-            let mut create = client.database(&database).create_index_on(texts(fields)?);
+            let mut create =
+                client.database(&database).create_index_on(texts(fields)?).exact_outcome();
             if let Some(name) = name {
                 create = create.name(name);
             }

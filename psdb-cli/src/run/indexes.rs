@@ -76,7 +76,8 @@ impl Runner {
         name: Option<&str>,
         condition: Option<&str>,
     ) -> psdb::Result<IndexInfo> {
-        let mut request = self.client().database(database).create_index_on(on).unique();
+        let mut request =
+            self.client().database(database).create_index_on(on).unique().exact_outcome();
         if let Some(name) = name {
             request = request.name(name);
         }
@@ -159,6 +160,7 @@ impl Runner {
                 });
                 if since.elapsed() >= self.client().timeout() {
                     let hint = Some("the index stays, and is built when there is room");
+                    let error = error.unsettled();
                     return Err(Failure::Database { error, lambda: None, hint, is_write: true });
                 }
             } else {
@@ -195,6 +197,7 @@ impl Runner {
 /// The failure of a question for progress. The shards go on building the index.
 fn still_in_effect(error: Error) -> Failure {
     let hint = error.is_retryable().then_some("the index is being built all the same");
+    let error = if hint.is_some() { error.unsettled() } else { error };
     Failure::Database { error, lambda: None, hint, is_write: true }
 }
 

@@ -282,6 +282,7 @@ fn still_in_effect(error: Error) -> Failure {
     let hint = error
         .is_retryable()
         .then_some("the change is still in effect; 'workers' and 'shards' show its progress");
+    let error = if hint.is_some() { error.unsettled() } else { error };
     Failure::Database { error, lambda: None, hint, is_write: true }
 }
 

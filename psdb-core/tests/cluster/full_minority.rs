@@ -165,6 +165,8 @@ async fn without_room_anywhere_deletions_work_and_an_index_says_that_it_waits() 
     assert!(matches!(created, Err(Error::DiskFull { .. })), "{created:?}");
     assert!(notes.lack_of_space().await.is_some());
     reports(&cluster, ProblemKind::IndexWaits).await;
+    let waiting = notes.create_index("k").exact_outcome().await.expect_err("it waits for room");
+    assert_eq!((waiting.code(), waiting.outcome()), (Code::ResourceExhausted, Outcome::Unknown));
 
     // An expiry waits for its index too. It will delete documents, so it must not seem refused.
     let waiting = notes.set_expiry(Expiry::at("until")).await.expect_err("it waits for room");

@@ -122,7 +122,8 @@ impl DatabaseService for Api {
         }
 
         let indexed = request.index.unwrap_or_default().fields;
-        let mut creation = client.database(&request.database).create_index_on(indexed.clone());
+        let mut creation =
+            client.database(&request.database).create_index_on(indexed.clone()).exact_outcome();
         if !request.name.is_empty() {
             creation = creation.name(request.name);
         }

@@ -2,6 +2,8 @@
 //! progress does not cancel it. Also proves that the options of `configure`, `create` and pages
 //! reach the database.
 
+use std::time::Duration;
+
 use psdb::Outcome;
 use psdb::protocol::{IndexState, IndexStatus, ShardRequest, ShardResponse};
 
@@ -50,6 +52,18 @@ async fn a_failed_question_for_progress_does_not_cancel_the_index() {
     let ran = stage.run_as("simple", "index create role").await;
     assert_eq!((ran.out.as_str(), ran.exit), ("", 5));
     assert!(ran.err.contains("the index is being built all the same"), "{}", ran.err);
+}
+
+#[tokio::test]
+async fn an_index_that_waits_for_space_is_not_reported_as_unapplied() {
+    let mut stage = building(&[0]).await;
+    stage.client = stage.client.with_timeout(Duration::from_secs(1));
+    stage.on_shard(|request| {
+        let full = psdb::Error::DiskFull { path: "w1".into(), free_bytes: 0, reserve_bytes: 0 };
+        matches!(request, ShardRequest::IndexRoom { .. }).then_some(Err(full))
+    });
+    let ran = stage.run_as("json", "index create role").await;
+    assert!(ran.out.contains(r#""outcome":"unknown","reason":"DISK_FULL""#), "{}", ran.out);
 }
 
 #[tokio::test]

@@ -153,15 +153,19 @@ async fn a_drain_may_not_wait_be_cancelled_or_be_impossible() {
 
 #[tokio::test]
 async fn a_drain_is_still_in_effect_when_the_masters_do_not_answer() {
-    let stage = draining(&[2]).await;
-    let mut fails = in_turn([false, true]);
-    stage.on_master(move |request| {
-        let is_question = matches!(request, MasterRequest::ListWorkers);
-        (is_question && fails()).then(|| Err(unavailable(Outcome::NotApplied)))
-    });
-    let ran = stage.run(&["-o", "simple"], "worker drain w1").await;
-    assert_eq!(ran.exit, 5);
-    assert!(ran.err.contains("the change is still in effect"), "{}", ran.err);
+    for (format, told) in
+        [("simple", "the change is still in effect"), ("json", r#""outcome":"unknown""#)]
+    {
+        let stage = draining(&[2]).await;
+        let mut fails = in_turn([false, true]);
+        stage.on_master(move |request| {
+            let is_question = matches!(request, MasterRequest::ListWorkers);
+            (is_question && fails()).then(|| Err(unavailable(Outcome::NotApplied)))
+        });
+        let ran = stage.run(&["-o", format], "worker drain w1").await;
+        assert_eq!(ran.exit, 5);
+        assert!(ran.err.contains(told) || ran.out.contains(told), "{}{}", ran.out, ran.err);
+    }
 }
 
 #[tokio::test]

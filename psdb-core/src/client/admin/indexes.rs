@@ -56,6 +56,7 @@ pub struct CreateIndex {
     background: bool,
     is_unique: bool,
     is_exported: bool,
+    has_exact_outcome: bool,
     condition: Option<Lambda>,
 }
 
@@ -107,6 +108,14 @@ impl CreateIndex {
         self
     }
 
+    /// Gives an unknown outcome to the error of an index that waits for space, since the index
+    /// stays. This is for front ends: Rust programs are promised a plain [`Error::DiskFull`].
+    #[doc(hidden)]
+    pub fn exact_outcome(mut self) -> Self {
+        self.has_exact_outcome = true;
+        self
+    }
+
     async fn run(self) -> Result<IndexInfo> {
         if !self.is_exported {
             self.fields.iter().try_for_each(|field| index_lambda::check_name(field))?;
@@ -154,7 +163,9 @@ impl CreateIndex {
             if self.background || found.state == IndexState::Ready {
                 return Ok(found);
             }
-            wait.pause(&self.database).await?;
+            if let Err(full) = wait.pause(&self.database).await {
+                return Err(if self.has_exact_outcome { full.unsettled() } else { full });
+            }
         }
     }
 }
@@ -274,6 +285,7 @@ impl<T: FromDocument> Database<T> {
             background: false,
             is_unique: false,
             is_exported: false,
+            has_exact_outcome: false,
             condition: None,
         }
     }
