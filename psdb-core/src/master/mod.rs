@@ -490,10 +490,12 @@ impl Shared {
 /// Runs a master until it is stopped or cannot continue. Reports in `failure` why it cannot.
 async fn run_until_stopped(shared: Arc<Shared>) {
     let has_joined = shared.directory.identity().cluster.is_some();
-    let masters: Vec<Address> = shared.options.masters.values().cloned().collect();
+    let others = shared.options.masters.iter().filter(|(name, _)| **name != shared.options.name);
+    let others: Vec<Address> = others.map(|(_, address)| address.clone()).collect();
+    let checked = check_masters(&shared.env, &shared.transport, &others, has_joined);
     let ended = tokio::select! {
         biased;
-        Err(refusal) = check_masters(&*shared.transport, &masters, has_joined) => Some(refusal),
+        Err(refusal) = checked => Some(refusal),
         failure = shared.admission.failed() => Some(failure),
         ended = shared.run() => ended,
     };

@@ -218,7 +218,7 @@ impl Heartbeats {
 pub(super) async fn run(core: Arc<Core>) {
     let has_joined = core.directory.identity().cluster.is_some();
     let refuses = async {
-        let checked = check_masters(&*core.transport, &core.options.masters, has_joined);
+        let checked = check_masters(&core.env, &core.transport, &core.options.masters, has_joined);
         let Some(Err(refusal)) = core.stop.unless(checked).await else { return false };
         core.refusal.send_replace(Some(refusal));
         true

@@ -382,7 +382,22 @@ async fn upgrade_at_once(commit: &str) {
     // A new worker is refused before the masters get to know it.
     let ended = cluster.describe_newcomer("w9").0.run();
     assert_eq!(ended.status.code(), Some(78), "{ended:?}");
-    let workers = client.workers().await.expect("the masters answer");
+
+    // So are a new worker and an upgraded master that have started before the old masters.
+    for name in ["m1", "m2", "m3"] {
+        cluster.node(name).stop("-TERM").await;
+    }
+    let mut early = cluster.describe_newcomer("w9").0;
+    early.start().await;
+    cluster.node("m3").replace_program(BINARY);
+    cluster.node("m3").start().await;
+    cluster.start_all().await;
+    for node in [&mut early, cluster.node("m3")] {
+        assert_eq!(node.end().await.code(), Some(78), "{}", node.errors());
+    }
+    cluster.node("m3").replace_program(&server);
+    cluster.node("m3").start().await;
+    let workers = eventually("the masters answer", STEP_TIMEOUT, || client.workers()).await;
     assert!(workers.iter().all(|worker| worker.name != "w9"), "{workers:?}");
 
     // A master and a worker are late, and the others need not wait for them.
