@@ -42,7 +42,10 @@ pub(crate) fn check_masters<'a>(
         let caller = LeaderCaller::new(env.clone(), transport.clone());
         let mut have_leader = false;
         loop {
-            let checks = masters.iter().map(|at| is_new(&**transport, at, has_joined));
+            // The node may have been given only followers.
+            let leader = caller.known_leader(GroupId::METADATA).filter(|at| !masters.contains(at));
+            let asked = masters.iter().chain(&leader);
+            let checks = asked.map(|at| is_new(&**transport, at, has_joined));
             if try_join_all(checks).await?.contains(&true) || have_leader {
                 return Ok(());
             }
