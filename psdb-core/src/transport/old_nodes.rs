@@ -1,7 +1,7 @@
 //! Refuses a cluster that is older than release 0.1.2, when a node starts in it.
 //!
-//! The node ends before it has changed anything that the old program could not read. The masters may
-//! start later than the node, so it asks until they have answered.
+//! The node ends before it has changed anything that the old program could not read. The masters
+//! may start later than the node, so it asks until they have answered.
 //!
 //! **See also:** `raft::state::level` for the base level, below which no group takes writes.
 
