@@ -164,7 +164,8 @@ async fn a_drain_is_still_in_effect_when_the_masters_do_not_answer() {
         });
         let ran = stage.run(&["-o", format], "worker drain w1").await;
         assert_eq!(ran.exit, 5);
-        assert!(ran.err.contains(told) || ran.out.contains(told), "{}{}", ran.out, ran.err);
+        let said = if format == "json" { ran.out } else { ran.err };
+        assert!(said.contains(told), "{said}");
     }
 }
 
