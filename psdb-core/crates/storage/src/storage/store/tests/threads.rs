@@ -38,6 +38,7 @@ fn readers_and_checkpoints_run_beside_the_writer() {
     let latest = Mutex::new(store.snapshot());
     let is_done = AtomicBool::new(false);
     let (checkpoints, begun) = channel::<crate::storage::Checkpoint>();
+    let (ends, ended) = channel();
 
     std::thread::scope(|scope| {
         for _ in 0..3 {
@@ -51,15 +52,10 @@ fn readers_and_checkpoints_run_beside_the_writer() {
             });
         }
 
-        let writer_of_checkpoints = scope.spawn(move || {
-            let mut written = 0;
-            for checkpoint in begun {
-                checkpoint.write().unwrap();
-                written += 1;
-            }
-            written
-        });
+        scope.spawn(move || begun.into_iter().for_each(|begun| ends.send(begun.write()).unwrap()));
 
+        let mut written = Vec::new();
+        let mut sent = 0;
         for round in 0..60_u32 {
             for n in 0..KEYS {
                 let key = (n * 7 % KEYS).to_be_bytes();
@@ -71,15 +67,22 @@ fn readers_and_checkpoints_run_beside_the_writer() {
 
             *latest.lock() = store.snapshot();
             match store.begin_checkpoint(&round.to_be_bytes()) {
-                Ok(checkpoint) => checkpoints.send(checkpoint).unwrap(),
+                Ok(checkpoint) => {
+                    checkpoints.send(checkpoint).unwrap();
+                    sent += 1;
+                }
                 Err(StorageError::Refused { .. }) => {}
                 Err(error) => panic!("{error}"),
+            }
+            // Otherwise the system would decide how many checkpoints there are.
+            if round % 10 == 9 {
+                written.extend(ended.iter().take(sent - written.len()));
             }
         }
 
         drop(checkpoints);
-        assert!(writer_of_checkpoints.join().unwrap() > 1);
         is_done.store(true, Ordering::Relaxed);
+        assert!(written.len() >= 6 && written.iter().all(Result::is_ok), "{written:?}");
     });
 
     check(&store);
@@ -137,10 +140,16 @@ fn pages_are_written_ahead_beside_the_writer() {
                 Err(error) => panic!("{error}"),
             }
             assert!(cache.bytes() <= 160 * 8192, "{} bytes", cache.bytes());
+
+            // Otherwise the system would decide how often the other thread writes.
+            if std::mem::take(&mut is_writing) {
+                store.let_go(to_let_go.recv().unwrap());
+                times += 1;
+            }
         }
 
         drop((surpluses, checkpoints));
-        assert!(times > 10, "written ahead {times} times");
+        assert!(times >= 60, "written ahead {times} times");
     });
 
     store.checkpoint(b"last").unwrap();
