@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use psdb_core::Cluster;
+use psdb_core::{Cluster, Error};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use crate::three_and_three;
+use crate::{eventually, three_and_three};
 
 async fn no_tasks_are_left(cluster: Cluster) {
     let env = cluster.env().clone();
@@ -66,4 +66,24 @@ async fn the_owner_of_a_folder_is_named() {
     assert!(refusal.to_string().contains("(open in this process)"), "{refusal}");
     cluster.close().await.expect("closes");
     Cluster::open(folder.path()).await.expect("it is free again").close().await.expect("closes");
+}
+
+/// A write first asks for the free space, if the last answer is old. That fails as well.
+#[tokio::test]
+async fn a_node_stops_when_the_folder_of_its_log_is_gone() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let cluster = Cluster::builder().masters(1).workers(1).replicas(1).shards(1);
+    let cluster = cluster.data_dir(folder.path()).start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+
+    std::fs::remove_dir_all(folder.path().join("worker-1/wal")).expect("it can be removed");
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_millis(100)).await;
+    tokio::time::resume();
+    let notes = cluster.client().with_timeout(Duration::from_secs(1)).database(notes.name());
+    notes.insert_one(&json!({"n": 1})).await.expect_err("nothing can be made durable");
+
+    let failure = || async { cluster.failure("worker-1").await.expect("exists") };
+    eventually(&cluster, "the end of the node", || async { failure().await.is_some() }).await;
+    assert!(matches!(failure().await, Some(Error::Storage { .. })));
 }

@@ -386,8 +386,6 @@ async fn a_cluster_in_one_process_ends_with_the_first_node_that_fails() {
 
     // The worker cannot sync its log, because the folder is gone.
     std::fs::remove_dir_all(data.join("worker-1/wal")).expect("it can be removed");
-    // tidy-allow(sleep): then the write measures the free space again, which fails first.
-    tokio::time::sleep(Duration::from_millis(200)).await;
     let inserted = notes.insert_one(&serde_json::json!({"n": 1})).await;
     inserted.expect_err("nothing can be made durable");
 
