@@ -18,8 +18,10 @@ use crate::types::{Address, Error, Feature, GroupId, Result};
 
 /// How long a master may take for one answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause after a search for the leader that has failed.
+/// The pause before the masters are asked again.
 const PAUSE: Duration = Duration::from_millis(25);
+/// How long a new cluster may take to raise its level once it has a worker.
+const FIRST_RAISE: Duration = Duration::from_secs(10);
 
 /// Asks the `masters` until one is known to be new, or their leader has been asked. `has_joined`
 /// says whether this node belongs to their cluster already.
@@ -40,45 +42,59 @@ pub(crate) fn check_masters<'a>(
         }
 
         let caller = LeaderCaller::new(env.clone(), transport.clone());
-        let mut have_leader = false;
+        let mut is_turned_away = false;
         loop {
             // The node may have been given only followers.
             let leader = caller.known_leader(GroupId::METADATA).filter(|at| !masters.contains(at));
             let asked = masters.iter().chain(&leader);
-            let checks = asked.map(|at| is_new(&**transport, at, has_joined));
-            if try_join_all(checks).await?.contains(&true) || have_leader {
+            let checks = asked.map(|at| settles(env, &**transport, at, has_joined));
+            if try_join_all(checks).await?.contains(&true) || is_turned_away {
                 return Ok(());
             }
 
-            // Only a leader tells the level.
+            // This finds the leader. If it turns this node away, other requests report that.
             let (group, request) = (GroupId::METADATA, &MasterRequest::GetLevel);
             let level: Result<MasterResponse> =
                 caller.call("the masters", Service::Master, group, masters, request, TIMEOUT).await;
-            have_leader = !level.is_err_and(|error| error.is_retryable());
-            if !have_leader {
-                env.sleep(PAUSE).await;
-            }
+            is_turned_away = level.is_err_and(|error| !error.is_retryable());
+            env.sleep(PAUSE).await;
         }
     })
 }
 
-/// Whether a master says that it has at least this release. Fails if it is too old, or leads a
-/// cluster that is.
-async fn is_new(transport: &dyn Transport, at: &Address, has_joined: bool) -> Result<bool> {
-    let is_too_old = match ask(transport, at, &MasterRequest::GetRelease).await {
-        Some(Reply::Done(MasterResponse::Release(it))) if !it.is_older() => return Ok(true),
-        Some(Reply::Done(MasterResponse::Release(_))) => {
-            let level = ask(transport, at, &MasterRequest::GetLevel).await;
-            // A new cluster has level 0 until its first worker is there.
-            matches!(level, Some(Reply::Done(MasterResponse::Level(level)))
-                if !Feature::Base.exists_at(level) && (has_joined || level > 0))
-        }
+/// Whether the answers of a master end the check; a follower of 0.1.2 does not tell the level.
+/// Fails if the master is too old, or leads a cluster that is.
+async fn settles(
+    env: &Env,
+    transport: &dyn Transport,
+    at: &Address,
+    has_joined: bool,
+) -> Result<bool> {
+    let too_old = || Error::too_old("starting this node", &format!("the master at {at}"));
+    match ask(transport, at, &MasterRequest::GetRelease).await {
+        Some(Ok(MasterResponse::Release(release))) if !release.is_older() => return Ok(true),
+        Some(Ok(_)) => {}
         // The question has no arguments, so it is invalid only where it is unknown.
-        Some(Reply::Failed(Error::InvalidRequest { .. })) => true,
-        _ => false,
-    };
-    if is_too_old {
-        return Err(Error::too_old("starting this node", &format!("the master at {at}")));
+        Some(Err(Error::InvalidRequest { .. })) => return Err(too_old()),
+        Some(Err(error)) => return Ok(!error.is_retryable()),
+        None => return Ok(false),
+    }
+
+    let began = env.instant();
+    while let Some(Ok(MasterResponse::Level(level))) =
+        ask(transport, at, &MasterRequest::GetLevel).await
+    {
+        if Feature::Base.exists_at(level) {
+            return Ok(true);
+        }
+        if has_joined || env.instant().elapsed_since(began) > FIRST_RAISE {
+            return Err(too_old());
+        }
+        // A new cluster has an old level too, until its first worker has reported.
+        match ask(transport, at, &MasterRequest::ListWorkers).await {
+            Some(Ok(MasterResponse::Workers(all))) if all.is_empty() => return Ok(true),
+            _ => env.sleep(PAUSE).await,
+        }
     }
     Ok(false)
 }
@@ -87,8 +103,12 @@ async fn ask(
     transport: &dyn Transport,
     at: &Address,
     request: &MasterRequest,
-) -> Option<Reply<MasterResponse>> {
+) -> Option<Result<MasterResponse>> {
     let (service, group, body) = (Service::Master, GroupId::METADATA, request.to_frame());
     let reply = transport.call(at, Message { service, group, timeout: TIMEOUT, body }).await;
-    Reply::from_frame(&reply.ok()?).ok()
+    match Reply::from_frame(&reply.ok()?).ok()? {
+        Reply::Done(response) => Some(Ok(response)),
+        Reply::Failed(error) => Some(Err(error)),
+        Reply::NotLeader(_) | Reply::NotHere => None,
+    }
 }

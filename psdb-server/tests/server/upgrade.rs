@@ -414,6 +414,40 @@ async fn upgrade_at_once(commit: &str) {
     check_documents(&client.database("kept"), &acknowledged).await;
 }
 
+/// Masters of 0.1.2 keep the old rules while a worker of 0.1.0 runs. Only their leader says so,
+/// and their level is that of a new cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_does_not_let_a_new_worker_into_an_unfinished_upgrade() {
+    let (old, previous) = match (Released::unpack("9e68155"), Released::unpack(PREVIOUS)) {
+        (Ok(old), Ok(previous)) => (old, previous),
+        (Err(reason), _) | (_, Err(reason)) => return println!("SKIPPED: {reason}"),
+    };
+    let masters = ["m1", "m2", "m3"];
+    let mut cluster = Processes::describe(3, 1, SHARDS);
+    cluster.nodes.values_mut().for_each(|node| node.replace_program(&old.server));
+    cluster.start_all().await;
+    run_until_done(&old.shell, &cluster.clients["m1"], "create kept").await;
+    for name in masters {
+        cluster.node(name).stop("-TERM").await;
+        cluster.node(name).replace_program(&previous.server);
+    }
+    cluster.start_all().await;
+
+    // The worker knows one master at a time, and two of these are followers.
+    let all = masters.map(|name| cluster.peers[name].clone());
+    let mut workers = Vec::new();
+    for (name, master) in ["w7", "w8", "w9"].into_iter().zip(&all) {
+        let mut worker = cluster.describe_newcomer(name).0;
+        worker.remove_arguments(&["--masters", &all.join(",")]);
+        worker.add_flags(&["--masters", master]);
+        worker.start().await;
+        workers.push(worker);
+    }
+    for worker in &mut workers {
+        assert_eq!(worker.end().await.code(), Some(78), "{}", worker.errors());
+    }
+}
+
 /// A cluster is upgraded while clients write, goes back in part, and is then completely upgraded.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_ccd684f_is_upgraded_node_by_node_and_back_with_all_its_features() {
