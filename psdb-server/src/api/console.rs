@@ -1,5 +1,7 @@
 //! `ConsoleService`: the caller's permissions, the activity of workers, and a dev cluster's faults.
 
+use std::sync::Arc;
+
 use psdb::cluster::{NodeRole, NodeState};
 use psdb::operations::Operation;
 use psdb::proto::v1;
@@ -61,18 +63,8 @@ impl ConsoleService for Api {
         request: Request<v1::ListFaultsRequest>,
     ) -> Answer<v1::ListFaultsResponse> {
         self.admit(&request).await?;
-        let cluster = self.dev_cluster().map_err(failed)?;
-        let all = cluster.nodes().await;
-        let encode = |node: &NodeState| {
-            let others = all.iter().map(|it| &it.name).filter(|name| **name != node.name);
-            v1::DevNode {
-                name: node.name.clone(),
-                master: node.role != NodeRole::Worker,
-                running: node.running,
-                cut_from: others.filter(|to| cluster.is_cut(&node.name, to)).cloned().collect(),
-            }
-        };
-        Ok(Response::new(v1::ListFaultsResponse { nodes: all.iter().map(encode).collect() }))
+        let nodes = self.dev_cluster().map_err(failed)?.list().await;
+        Ok(Response::new(v1::ListFaultsResponse { nodes }))
     }
 
     async fn cause_fault(
@@ -80,38 +72,65 @@ impl ConsoleService for Api {
         request: Request<v1::CauseFaultRequest>,
     ) -> Answer<v1::CauseFaultResponse> {
         self.admit(&request).await?;
-        let cluster = self.dev_cluster().map_err(failed)?.clone();
+        let cluster = self.dev_cluster().map_err(failed)?;
+        let reason = "name one of kill, restart, isolate and heal".into();
+        let fault = request.into_inner().fault.ok_or(Error::InvalidRequest { reason });
+        let fault = fault.map_err(failed)?;
         // A caller that goes away must not leave a node half started.
-        let caused = tokio::spawn(cause(cluster, request.into_inner().fault)).await;
+        let caused = tokio::spawn(async move { cluster.cause(fault).await }).await;
         caused.map_err(|stopped| tonic::Status::internal(stopped.to_string()))?.map_err(failed)?;
         Ok(Response::new(v1::CauseFaultResponse {}))
     }
 }
 
 impl Api {
-    fn dev_cluster(&self) -> Result<&Cluster> {
+    fn dev_cluster(&self) -> Result<Arc<dyn Faults>> {
         let reason = "only the cluster of 'psdb dev' or 'psdb-server dev' can have faults";
-        self.dev.as_ref().ok_or_else(|| Error::InvalidRequest { reason: reason.into() })
+        self.dev.clone().ok_or_else(|| Error::InvalidRequest { reason: reason.into() })
     }
 }
 
-async fn cause(cluster: Cluster, fault: Option<Fault>) -> Result<()> {
-    let reason = "name one of kill, restart, isolate and heal";
-    match fault.ok_or_else(|| Error::InvalidRequest { reason: reason.into() })? {
-        Fault::Kill(name) => cluster.crash(&name).await?,
-        Fault::Restart(name) => cluster.restart(&name).await?,
-        Fault::Isolate(name) => {
-            let nodes = cluster.nodes().await;
-            let names = nodes.iter().map(|node| node.name.as_str());
-            let (named, others): (Vec<_>, Vec<_>) = names.partition(|it| *it == name);
-            if named.is_empty() {
-                return Err(Error::NodeNotFound { name });
+/// The faults of a dev cluster. Behind this trait, the compiler need not prove for each method of
+/// [`Api`] that the whole engine is `Send`, which took half of its time for this crate.
+#[tonic::async_trait]
+pub(super) trait Faults: Send + Sync {
+    async fn list(&self) -> Vec<v1::DevNode>;
+    async fn cause(&self, fault: Fault) -> Result<()>;
+}
+
+#[tonic::async_trait]
+impl Faults for Cluster {
+    async fn list(&self) -> Vec<v1::DevNode> {
+        let all = self.nodes().await;
+        let encode = |node: &NodeState| {
+            let others = all.iter().map(|it| &it.name).filter(|name| **name != node.name);
+            v1::DevNode {
+                name: node.name.clone(),
+                master: node.role != NodeRole::Worker,
+                running: node.running,
+                cut_from: others.filter(|to| self.is_cut(&node.name, to)).cloned().collect(),
             }
-            cluster.partition(&named, &others);
-        }
-        Fault::Heal(_) => cluster.heal(),
+        };
+        all.iter().map(encode).collect()
     }
-    Ok(())
+
+    async fn cause(&self, fault: Fault) -> Result<()> {
+        match fault {
+            Fault::Kill(name) => self.crash(&name).await?,
+            Fault::Restart(name) => self.restart(&name).await?,
+            Fault::Isolate(name) => {
+                let nodes = self.nodes().await;
+                let names = nodes.iter().map(|node| node.name.as_str());
+                let (named, others): (Vec<_>, Vec<_>) = names.partition(|it| *it == name);
+                if named.is_empty() {
+                    return Err(Error::NodeNotFound { name });
+                }
+                self.partition(&named, &others);
+            }
+            Fault::Heal(_) => self.heal(),
+        }
+        Ok(())
+    }
 }
 
 /// Encodes the activity of a worker, with the slow queries of these databases.

@@ -91,7 +91,7 @@ pub(crate) struct Api {
     imports: files::FileTurns,
     exports: files::FileTurns,
     /// The cluster in this process, if it may have faults.
-    dev: Option<Cluster>,
+    dev: Option<Arc<dyn console::Faults>>,
     /// Whether `client` has a user of its own, whose permissions other nodes check.
     is_remote: bool,
 }
@@ -121,7 +121,7 @@ impl Api {
     }
 
     pub(crate) fn with_dev(self, dev: Option<Cluster>) -> Api {
-        Api { dev, ..self }
+        Api { dev: dev.map(|cluster| Arc::new(cluster) as _), ..self }
     }
 
     pub(crate) fn with_remote_client(self, is_remote: bool) -> Api {
