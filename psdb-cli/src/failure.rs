@@ -102,6 +102,13 @@ impl Failure {
         )
     }
 
+    /// The failure of a question for the progress of a change, which goes on as `hint` says.
+    pub(crate) fn of_progress(error: Error, hint: &'static str) -> Failure {
+        let hint = error.is_retryable().then_some(hint);
+        let error = if hint.is_some() { error.unsettled() } else { error };
+        Failure::Database { error, lambda: None, hint, is_write: true }
+    }
+
     /// The same failure, of a command that writes.
     pub(crate) fn of_write(mut self) -> Failure {
         if let Failure::Database { is_write, .. } = &mut self {

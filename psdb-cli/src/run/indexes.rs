@@ -133,6 +133,8 @@ impl Runner {
         let mut intervals = PROGRESS_INTERVALS.into_iter();
         let mut interval = PROGRESS_INTERVALS[0];
         let mut full_since = None;
+        let still_in_effect =
+            |it| Failure::of_progress(it, "the index is being built all the same");
 
         loop {
             let indexes = indexed.list_indexes().await.map_err(still_in_effect)?;
@@ -192,13 +194,6 @@ impl Runner {
         ];
         self.output.answer("configure", &text, fields)
     }
-}
-
-/// The failure of a question for progress. The shards go on building the index.
-fn still_in_effect(error: Error) -> Failure {
-    let hint = error.is_retryable().then_some("the index is being built all the same");
-    let error = if hint.is_some() { error.unsettled() } else { error };
-    Failure::Database { error, lambda: None, hint, is_write: true }
 }
 
 fn state(index: &IndexInfo) -> String {

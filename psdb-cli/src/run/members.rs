@@ -279,11 +279,8 @@ fn find_worker<'a>(workers: &'a [WorkerInfo], name: &str) -> psdb::Result<&'a Wo
 
 /// The failure of a question for progress. The change itself goes on.
 fn still_in_effect(error: Error) -> Failure {
-    let hint = error
-        .is_retryable()
-        .then_some("the change is still in effect; 'workers' and 'shards' show its progress");
-    let error = if hint.is_some() { error.unsettled() } else { error };
-    Failure::Database { error, lambda: None, hint, is_write: true }
+    let hint = "the change is still in effect; 'workers' and 'shards' show its progress";
+    Failure::of_progress(error, hint)
 }
 
 /// The fields of an answer about one node.

@@ -217,7 +217,7 @@ impl OpenTransactions {
         choose: impl FnOnce(&Open) -> End,
     ) -> Result<(Number, End)> {
         let mut table = self.table.lock();
-        let number = self.find(&table, owner, id).map_err(unsettled)?;
+        let number = self.find(&table, owner, id).map_err(Error::unsettled)?;
         let Some(open) = table.open.get_mut(&number) else {
             return Ok((number, table.ended[&number].end.clone()));
         };
@@ -247,7 +247,7 @@ impl OpenTransactions {
                 Ok(()) => End::Committed,
                 // The next caller is not told to try again, because the answer would stay the same.
                 Err(error) if error.outcome() == Outcome::Unknown => {
-                    End::Failed(unsettled(ended(UNKNOWN_COMMIT)))
+                    End::Failed(ended(UNKNOWN_COMMIT).unsettled())
                 }
                 Err(_not_applied) => End::Known(transaction),
             };
@@ -406,14 +406,6 @@ fn number_in(id: &str) -> Option<Number> {
 
 fn ended(reason: &str) -> Error {
     Error::TransactionEnded { reason: reason.into() }
-}
-
-/// The same error with an unknown outcome, for a request about a write that may have been applied.
-pub(super) fn unsettled(error: Error) -> Error {
-    match error.outcome() {
-        Outcome::Unknown => error,
-        Outcome::NotApplied => Error::Unsettled { cause: Box::new(error) },
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use psdb::{Error, Result};
 use tonic::{Request, Response, Status};
 
 use super::fields::failed_in;
-use super::open_transactions::{AnyTransaction, unsettled};
+use super::open_transactions::AnyTransaction;
 use super::permit::{Needs, Permit};
 use super::scope::key_of;
 use super::{Answer, Api, DEFAULT_TIMEOUT, batch, failed};
@@ -135,7 +135,7 @@ impl TransactionService for Api {
         let name = request.into_inner().request_id.unwrap_or_default();
         let name = key_of(&name).map_err(failed)?.name();
         // An error here says nothing about the transaction.
-        let unknown = |error| failed(unsettled(error));
+        let unknown = |error: Error| failed(error.unsettled());
         let outcome = match client.transaction_outcome(name).await.map_err(unknown)? {
             TransactionOutcome::Committed => v1::TransactionOutcome::Committed,
             TransactionOutcome::Aborted => v1::TransactionOutcome::Aborted,
