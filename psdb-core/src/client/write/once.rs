@@ -98,8 +98,8 @@ impl Database {
 
             match note.as_deref().map(frame::decode::<Completed>) {
                 Some(Ok(first)) => return first.answer(content, (self.name(), database)).map(Some),
-                // Release 0.1.2 has left it, and has not noted for which change. It counts as
-                // this one, as it did there: applying it again could bring back a dropped expiry.
+                // It has the form of release 0.1.2, which does not say for which change. It counts
+                // as this one, as it did there: applying it again could bring back an expiry.
                 Some(Err(_)) => return Ok(None),
                 None => {
                     let remembers = Name { key: name }.check_memory(self.router(), call.deadline);
@@ -121,7 +121,8 @@ impl Database {
                 changed => changed?,
             };
 
-            let completed = frame::encode(&Completed { content, database, result: result.clone() });
+            let completed = Completed { content, database, result: result.clone() };
+            let completed = completed.receipt(call.content, last_database.is_some());
             let note = move |(): &()| completed.clone();
             match self.atomically(Some((name, &note)), |_, _| ready(Ok(()))).await {
                 // Another attempt was faster.
@@ -191,6 +192,14 @@ impl Database {
 }
 
 impl Completed {
+    /// Encodes the receipt of a call that has the hash `of_call`.
+    ///
+    /// Until the upgrade is finished, a node of release 0.1.2 may run another attempt. If that ends
+    /// second, it reads this receipt, and takes any form but its own for that of another write.
+    fn receipt(&self, of_call: Option<u64>, is_upgraded: bool) -> Bytes {
+        if is_upgraded { frame::encode(self) } else { frame::encode(&(of_call, ())) }
+    }
+
     /// The answer to a call with this `content`. `present` is the database that is called `name`.
     fn answer(self, content: u64, (name, present): (&str, Result<DatabaseId>)) -> Result<Bytes> {
         if content != self.content {
@@ -201,5 +210,25 @@ impl Completed {
             Ok(_) | Err(Error::DatabaseNotFound { .. }) => Ok(self.result),
             Err(error) => Err(error.unsettled()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that release 0.1.2 can read a receipt as long as its nodes may run.
+
+    use super::*;
+
+    #[test]
+    fn a_receipt_has_the_old_form_until_the_upgrade_is_finished() {
+        let completed = Completed { content: 1, database: DatabaseId(2), result: Bytes::new() };
+        for hash in [0, 7, u64::MAX] {
+            let old = completed.receipt(Some(hash), false);
+            assert_eq!(frame::decode::<(Option<u64>, ())>(&old), Ok((Some(hash), ())));
+            assert!(frame::decode::<Completed>(&old).is_err(), "the forms cannot be confused");
+        }
+
+        let new = completed.receipt(Some(7), true);
+        assert_eq!(frame::decode::<Completed>(&new).map(|it| it.content), Ok(1));
     }
 }
