@@ -137,6 +137,9 @@ kinds! {
             "give the node a certificate and the cluster users, or bind the port to loopback",
         Certificate "certificate", "a certificate in":
             "replace that file with a valid certificate; the node reads it without a restart",
+        Storage "storage_failed", "its disk takes no writes":
+            "check that disk, and the data directory of the node; if its data is lost, replace the \
+             node with one of a new name",
     }
 }
 

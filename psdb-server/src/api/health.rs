@@ -3,7 +3,7 @@
 //! | name in the request | SERVING |
 //! |---|---|
 //! | none, or a service of `psdb.v1` | from the ready line until the node is asked to stop |
-//! | `ready` | while its certificates are valid and it can accept writes, see [`accepts_writes`] |
+//! | `ready` | while its certificates are valid, its disk works, and [`accepts_writes`] holds |
 //!
 //! Invariant: the node answers the first row without other nodes, so the answer is right under any
 //! load.
@@ -19,6 +19,7 @@ use futures_util::Stream;
 use futures_util::stream::unfold;
 use psdb::env::Instant;
 use psdb::protocol::{ShardInfo, WorkerStatus};
+use psdb::raft::LogHome;
 use psdb::{Address, Client};
 use tokio::sync::Mutex;
 use tonic::server::NamedService;
@@ -65,6 +66,7 @@ pub(super) struct Readiness {
     /// The time of the last check, and whether writes were possible.
     last_check: Arc<Mutex<Option<(Instant, bool)>>>,
     tls: Option<Arc<Tls>>,
+    home: Option<LogHome>,
 }
 
 impl std::fmt::Debug for Readiness {
@@ -134,6 +136,12 @@ impl Api {
         self
     }
 
+    /// Makes readiness depend on the disk of this log.
+    pub(crate) fn with_storage(mut self, home: LogHome) -> Api {
+        self.readiness.home = Some(home);
+        self
+    }
+
     fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }
@@ -181,7 +189,10 @@ impl Api {
             return ready;
         }
 
-        let ready = accepts_writes(&self.client.with_timeout(timeout)).await;
+        let client = self.client.with_timeout(timeout);
+        let storage = async { self.readiness.home.as_ref()?.check_storage(timeout).await };
+        let (is_writable, problem) = tokio::join!(accepts_writes(&client), storage);
+        let ready = is_writable && problem.is_none();
         *last_check = Some((Instant::now(), ready));
         ready
     }

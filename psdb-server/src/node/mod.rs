@@ -105,7 +105,8 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
             &settings.node_id,
             stopping.clone(),
         )
-        .with_tls(tls.clone()),
+        .with_tls(tls.clone())
+        .with_storage(node.home.clone()),
         target: node.local.clone(),
         counts: Arc::default(),
         stopping: stopping.clone(),

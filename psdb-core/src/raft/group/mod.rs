@@ -659,6 +659,8 @@ impl Parts {
                 () = self.applier.panicked() => EngineEnd::WithoutError,
                 end = EngineEnd::of(&self.raft) => end,
                 error = self.applier.failed() => EngineEnd::Storage(error.to_string()),
+                // The engine of an idle group would not notice it.
+                error = self.wal.failed() => EngineEnd::Storage(error.to_string()),
                 refusal = self.probation.refused() => return refusal,
             };
             if self.is_stopping.load(Ordering::Acquire) {

@@ -56,6 +56,7 @@ use std::time::Duration;
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env};
+use crate::protocol::{Finding, Symptom};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::{
     Identity, PageCache, Record, RecoveredStream, StorageError, Store, Wal, WalOptions,
@@ -359,6 +360,18 @@ impl LogHome {
         let closed = self.wal.close().await;
         self.lock.release();
         Ok(closed?)
+    }
+
+    /// Tests that the log can be written and synced within `timeout`, and returns the problem if
+    /// not. After a failed write the replicas of this node stop.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn check_storage(&self, timeout: Duration) -> Option<Finding> {
+        let cause = match self.env.timeout(timeout, self.wal.probe()).await {
+            Ok(Ok(())) => return None,
+            Ok(Err(error)) => error.to_string(),
+            Err(_elapsed) => format!("a sync takes more than {} ms", timeout.as_millis()),
+        };
+        Some(Symptom::Storage.finding(format!("({cause})")))
     }
 
     /// Returns whether the disk is so full that only deletions are allowed.

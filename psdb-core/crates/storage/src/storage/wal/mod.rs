@@ -60,7 +60,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::StorageError;
 use super::headroom::{Claim, DiskRoom, FileRoom, Headroom};
@@ -196,6 +196,8 @@ struct Shared {
     env: Env,
     /// The streams that were forgotten before the log was opened; see [`Wal::forgotten`].
     forgotten: BTreeSet<u64>,
+    /// The error that has ended the writer.
+    failure: watch::Sender<Option<StorageError>>,
 }
 
 impl Shared {
@@ -240,6 +242,7 @@ impl Wal {
             reader: SegmentReader::new(env.disk().clone(), dir),
             env: env.clone(),
             forgotten: recovered.forgotten,
+            failure: watch::Sender::new(None),
         });
 
         let end = (recovered.segment, recovered.chain);
@@ -345,7 +348,7 @@ impl Wal {
         records: Vec<Record>,
         done: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) {
-        self.handle.shared.queue.push(records, Completion::new(done));
+        self.handle.shared.queue.push(records, false, Completion::new(done));
     }
 
     /// Queues `records` without a sync of their own. They are written with the next call of
@@ -368,11 +371,31 @@ impl Wal {
     ///
     /// As for [`Wal::submit`].
     pub async fn write(&self, records: Vec<Record>) -> Result<(), StorageError> {
+        self.complete(|queue, done| queue.push(records, false, done)).await
+    }
+
+    /// Tests that the log can be written: writes a batch, even an empty one, and syncs it. On a
+    /// nearly full disk it only tests that the files are there.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Wal::submit`]. A failure ends the log, as that of any write does.
+    pub async fn probe(&self) -> Result<(), StorageError> {
+        self.complete(|queue, done| queue.push(Vec::new(), true, done)).await
+    }
+
+    /// Waits until a write has failed, and returns its error.
+    pub async fn failed(&self) -> StorageError {
+        let mut failure = self.handle.shared.failure.subscribe();
+        let failure = failure.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        failure.expect("the sender lives in `self`")
+    }
+
+    /// Gives the queue some work, and waits for its result.
+    async fn complete(&self, push: impl FnOnce(&Queue, Completion)) -> Result<(), StorageError> {
         let (answer, answered) = oneshot::channel();
-        self.submit(records, move |result| {
-            // Sending fails if the future was dropped; then nothing waits for the result.
-            drop(answer.send(result));
-        });
+        // Sending fails if the future was dropped; then nothing waits for the result.
+        push(&self.handle.shared.queue, Completion::new(move |result| drop(answer.send(result))));
         answered.await.unwrap_or(Err(StorageError::Closed))
     }
 
@@ -407,12 +430,7 @@ impl Wal {
     ///
     /// [`StorageError::Io`] or [`StorageError::Poisoned`] when not everything could be written.
     pub async fn close(&self) -> Result<(), StorageError> {
-        let (answer, answered) = oneshot::channel();
-        self.handle.shared.queue.close(Completion::new(move |result| {
-            // Sending fails if the future was dropped; then nothing waits for the result.
-            drop(answer.send(result));
-        }));
-        answered.await.unwrap_or(Err(StorageError::Closed))
+        self.complete(Queue::close).await
     }
 
     /// The streams whose last record was a [`Record::Forget`] when the log was opened. A stream is

@@ -70,6 +70,8 @@ pub(super) struct Submission {
     pub(super) bytes: usize,
     /// Whether a caller waits for it that has lent its thread.
     pub(super) has_lender: bool,
+    /// Whether its batch is written even without records, to test the disk.
+    pub(super) is_probe: bool,
 }
 
 /// What the writer has to do next.
@@ -143,9 +145,9 @@ impl Queue {
 
     /// Queues records and calls `done` when they are durable. If they are refused, calls `done` at
     /// once.
-    pub(super) fn push(&self, records: Vec<Record>, done: Completion) {
+    pub(super) fn push(&self, records: Vec<Record>, is_probe: bool, done: Completion) {
         let mut done = Some(done);
-        if let Err(error) = self.admit(records, &mut done)
+        if let Err(error) = self.admit(records, is_probe, &mut done)
             && let Some(done) = done
         {
             done.complete(Err(error));
@@ -154,13 +156,14 @@ impl Queue {
 
     /// Queues records that no caller waits for.
     pub(super) fn push_lazy(&self, records: Vec<Record>) -> Result<(), StorageError> {
-        self.admit(records, &mut None)
+        self.admit(records, false, &mut None)
     }
 
     /// Checks and queues records. Takes `done` only if the records are queued.
     fn admit(
         &self,
         records: Vec<Record>,
+        is_probe: bool,
         done: &mut Option<Completion>,
     ) -> Result<(), StorageError> {
         let bytes = checked_size(&records)?;
@@ -173,7 +176,7 @@ impl Queue {
         state.plan(&records).map_err(|reason| StorageError::Refused { reason })?;
 
         let has_lender = done.is_some() && is_thread_lent();
-        let submission = Submission { records, done: done.take(), bytes, has_lender };
+        let submission = Submission { records, done: done.take(), bytes, has_lender, is_probe };
         state.awaited += usize::from(submission.done.is_some());
         state.bytes += bytes;
         state.waiting.push_back(submission);

@@ -184,6 +184,11 @@ impl Segment {
     pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), StorageError> {
         self.put(batch)?;
         self.sync()?;
+        self.check_name()
+    }
+
+    /// Fails if a new start would not find this segment.
+    pub(super) fn check_name(&self) -> Result<(), StorageError> {
         if self.file.has_lost_name(&self.path) {
             let lost = io::Error::other("the file was removed or replaced while it was open");
             return Err(StorageError::io("write", &self.path, lost));

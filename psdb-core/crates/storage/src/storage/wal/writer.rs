@@ -162,6 +162,7 @@ fn answer(batch: Vec<Submission>, result: &Result<(), StorageError>) {
 fn fail(shared: &Shared, batch: Vec<Submission>, error: StorageError) {
     tracing::error!(target: LOG_TARGET, %error, "the write-ahead log stops");
     let waiting = shared.queue.poison();
+    shared.failure.send_replace(Some(error.clone()));
 
     let result = Err(error);
     answer(batch, &result);
@@ -263,21 +264,32 @@ impl Writer {
     fn commit(&mut self, batch: Vec<Submission>) -> Result<(), Failure> {
         self.room = self.shared.room();
         let records = batch.iter().flat_map(|submission| &submission.records);
-        if let Err(error) = self.write(records.clone()).and_then(|()| self.apply(records)) {
+        let is_probe = batch.iter().any(|submission| submission.is_probe);
+        let written = self.write(records.clone(), is_probe);
+        if let Err(error) = written.and_then(|()| self.apply(records)) {
             return Err(Failure { batch, error });
         }
         answer(batch, &Ok(()));
         Ok(())
     }
 
-    /// Makes `records` durable as one batch. Writes nothing if there are none.
-    fn write<'r>(&mut self, records: impl Iterator<Item = &'r Record>) -> Result<(), StorageError> {
+    /// Makes `records` durable as one batch. Without records, only a probe is written.
+    fn write<'r>(
+        &mut self,
+        records: impl Iterator<Item = &'r Record>,
+        is_probe: bool,
+    ) -> Result<(), StorageError> {
         self.buffer.clear(self.options.batch_bytes + HEADER_BYTES);
         for record in records {
             record.encode(self.buffer.records());
         }
-        if self.buffer.len() == HEADER_BYTES {
+        let is_empty = self.buffer.len() == HEADER_BYTES;
+        if is_empty && !is_probe {
             return Ok(());
+        }
+        // The last bytes of a full disk are for deletions.
+        if is_empty && self.room.is_nearly_full() {
+            return self.segment.check_name();
         }
         self.append_buffer()?;
         self.shared.stats.lock().batches += 1;
