@@ -17,7 +17,7 @@ use crate::raft::engine::status::{GroupStatus, Role, StatusWatch};
 use crate::raft::network::message::{Consent, ElectionRequest};
 use crate::raft::proposer::ProposeError;
 use crate::transport::BoxFuture;
-use crate::types::{Address, Error, NodeId};
+use crate::types::{Address, Error, LogIndex, NodeId};
 
 impl Elections {
     /// See [`Group::abstain`].
@@ -70,6 +70,10 @@ impl Elections {
             for (successor, address, lacks) in self.successors(&status, to) {
                 if lacks > CATCH_UP_ENTRIES {
                     reason = format!("{address} lacks {lacks} entries of the log");
+                    continue;
+                }
+                if self.log.is_far_after(LogIndex(status.last_log.0 - lacks)) {
+                    reason = format!("{address} is far behind");
                     continue;
                 }
 

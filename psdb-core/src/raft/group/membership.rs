@@ -77,6 +77,8 @@ struct PlanInput<'a> {
     last_log: LogIndex,
     /// The last entry that each member is known to have.
     matched: &'a BTreeMap<NodeId, LogIndex>,
+    /// Whether a member without a vote lacks many bytes of the log.
+    is_learner_far: bool,
 }
 
 /// Returns the next step, and how many entries the slowest of the new members lacks.
@@ -115,7 +117,7 @@ fn next_step(input: &PlanInput<'_>, wanted: &BTreeMap<NodeId, Member>) -> (Step,
     let step = if voters == target && is_final {
         let extra: BTreeSet<_> = known.into_keys().filter(|node| !target.contains(node)).gather();
         if extra.is_empty() { Step::Done } else { Step::RemoveLearners(extra) }
-    } else if behind > CATCH_UP_ENTRIES {
+    } else if behind > CATCH_UP_ENTRIES || input.is_learner_far {
         Step::Wait
     } else if target.contains(&input.leader) || voters.is_disjoint(&target) {
         target.insert(input.leader);
@@ -276,7 +278,10 @@ impl Parts {
         });
         let (membership, committed) = state.await.map_err(|fatal| self.unknown_outcome(&fatal))?;
         let status = GroupStatus::of(&self.raft.metrics().borrow());
+        let is_new = |node| wanted.contains_key(node) && !status.voters.contains_key(node);
+        let mut matched = status.matched.iter();
         let input = PlanInput {
+            is_learner_far: matched.any(|(node, at)| is_new(node) && self.log.is_far_after(*at)),
             leader: self.options.node,
             membership: &membership,
             committed,
@@ -373,6 +378,7 @@ mod tests {
             committed: true,
             last_log: LogIndex(1_000),
             matched: &matched,
+            is_learner_far: false,
         };
         next_step(&input, &nodes(wanted))
     }
@@ -438,6 +444,7 @@ mod tests {
             committed: true,
             last_log: LogIndex(5),
             matched: &matched,
+            is_learner_far: false,
         };
         let wanted = BTreeMap::from([(NodeId(1), member(9))]);
         assert_eq!(next_step(&input, &wanted).0, Step::ChangeAddresses(wanted.clone()));

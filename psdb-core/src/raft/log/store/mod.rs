@@ -48,6 +48,9 @@ const COMMITTED_SLOT: u8 = 1;
 /// The replica's number in Raft, if that is not the number of its node (`home`).
 pub(crate) const REPLICA_SLOT: u8 = 2;
 
+/// A replica that lacks more bytes of the log is far behind, however few entries these are.
+const CATCH_UP_BYTES: u64 = 16 << 20;
+
 #[derive(Debug, Default)]
 struct Log {
     vote: Option<Vote>,
@@ -177,6 +180,15 @@ impl LogStore {
     pub(crate) fn first_within(&self, last: LogIndex, count: u64, limit: u64) -> LogIndex {
         let indexes = last.0.saturating_sub(count.saturating_sub(1))..=last.0;
         LogIndex(self.wal.within(self.stream, indexes, limit))
+    }
+
+    /// Returns whether the entries after `matched` have more than [`CATCH_UP_BYTES`].
+    pub(crate) fn is_far_after(&self, matched: LogIndex) -> bool {
+        let last = self.last_index().unwrap_or(0);
+        // The last entry does not count: a large one is under way for a while, and that is no lag.
+        let before_last = last.saturating_sub(1);
+        matched.0 < before_last
+            && self.wal.within(self.stream, matched.0 + 1..=before_last, CATCH_UP_BYTES) > 0
     }
 
     /// Returns whether the log's disk is so full that only deletions are allowed.
