@@ -52,7 +52,8 @@ pub use admin::constraints::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex}
 pub use admin::databases::{CreateDatabase, DatabaseSummary};
 pub use admin::indexes::{CreateIndex, IndexInfo};
 pub use admin::lock::{Lock, LockGuard};
-pub use admin::status::{ClusterStatus, Problem};
+pub use admin::problem::Problem;
+pub use admin::status::ClusterStatus;
 pub use backup::restore::{Restore, RestoreSummary};
 pub use backup::save::{Backup, BackupProgress, BackupSummary};
 pub use backup::saved_users::UsersLeftOut;

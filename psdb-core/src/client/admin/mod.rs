@@ -8,6 +8,7 @@ pub(super) mod databases;
 pub(super) mod indexes;
 pub(super) mod lock;
 pub(super) mod own_databases;
+pub(super) mod problem;
 mod redefine;
 pub(super) mod releases;
 pub(super) mod status;
