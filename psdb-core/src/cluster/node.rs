@@ -139,7 +139,10 @@ impl Handler for NodeHandler {
         let for_master = match message.service {
             Service::Master => {
                 self.worker.is_none()
-                    || !matches!(frame::decode(&message.body), Ok(MasterRequest::GetActivity))
+                    || !matches!(
+                        frame::decode(&message.body),
+                        Ok(MasterRequest::GetActivity | MasterRequest::CheckWorker)
+                    )
             }
             Service::Shard => false,
             Service::Raft => message.group == GroupId::METADATA,

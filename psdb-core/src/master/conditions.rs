@@ -11,12 +11,14 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use super::Core;
 use crate::env::Instant;
 use crate::env::wall_clock::{is_wrong, usual};
 use crate::metadata::Metadata;
-use crate::protocol::{Condition, NodeProblem, Symptom, WorkerStatus};
-use crate::raft::BASE_LEVEL;
+use crate::protocol::{Condition, Finding, NodeCheck, NodeProblem, Symptom, WorkerStatus};
+use crate::raft::{BASE_LEVEL, LogHome};
 use crate::sorted::{Sort as _, SortedMap};
 
 /// After this time a worker's report is forgotten.
@@ -71,6 +73,16 @@ impl Core {
         self.conditions.lock().get(worker).map(|report| report.level)
     }
 
+    /// Checks this master for a client that waits for `timeout`.
+    pub(super) async fn check(&self, home: &LogHome, timeout: Duration) -> NodeCheck {
+        let time = NodeCheck::time_within(timeout);
+        let (storage, replica) = join(home.check_storage(time), self.group.check(time)).await;
+        let full = self.group.is_disk_full().then(disk_full);
+        let problems = storage.into_iter().chain(full).chain(self.repairs.findings());
+        let problems = problems.map(String::from).collect();
+        NodeCheck { name: self.options.name.clone(), replicas: vec![replica], problems }
+    }
+
     /// The problems of all nodes, sorted by node.
     pub(super) async fn problems(&self) -> Vec<NodeProblem> {
         let mut damaged = self.group.findings_of_peers().await;
@@ -92,8 +104,7 @@ impl Core {
             self.group.peer_statuses().into_iter().filter(|(_, it)| it.peer_status.is_full);
         let own = self.group.is_disk_full().then_some(&self.options.name);
         let full = peer_statuses.filter_map(|(node, _)| names.get(&node)).chain(own);
-        let problem =
-            String::from(Symptom::DiskFull.finding("and has little room for the metadata"));
+        let problem = String::from(disk_full());
         let mut problems: Vec<_> =
             full.map(|node| NodeProblem { node: node.clone(), problem: problem.clone() }).collect();
         for (name, report) in &*self.conditions.lock() {
@@ -115,6 +126,10 @@ impl Core {
         problems.sort_small_by(|a, b| a.node.cmp(&b.node));
         problems
     }
+}
+
+fn disk_full() -> Finding {
+    Symptom::DiskFull.finding("and has little room for the metadata")
 }
 
 /// The nodes whose clocks differ from most others.

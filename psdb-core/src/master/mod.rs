@@ -372,6 +372,10 @@ impl Shared {
                 let release = NodeRelease::own(&self.options.name);
                 frame::encode(&Reply::Done(MasterResponse::Release(release)))
             }
+            (Ok(MasterRequest::CheckMaster), Some(core)) => {
+                let check = core.check(&self.home, message.timeout).await;
+                frame::encode(&Reply::Done(MasterResponse::Checked(Box::new(check))))
+            }
             (_, Some(core)) => core.master_message(decoded, message.timeout).await,
             (_, None) => frame::encode(&Reply::<MasterResponse>::NotLeader(None)),
         }

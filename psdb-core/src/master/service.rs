@@ -197,13 +197,15 @@ impl Core {
             MasterRequest::ListProblems => {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
-            // Every master answers the first five itself (`Shared::master_message`), and workers
-            // the next two. No envelope has the last one.
+            // Every master answers the first six itself (`Shared::master_message`), and workers
+            // the next three. No envelope has the last one.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
             | MasterRequest::GetSession
             | MasterRequest::WhoLeads
             | MasterRequest::EndHold { .. }
+            | MasterRequest::CheckMaster
+            | MasterRequest::CheckWorker
             | MasterRequest::Survey { .. }
             | MasterRequest::GetActivity
             | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),

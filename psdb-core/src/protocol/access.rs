@@ -447,6 +447,8 @@ impl MasterRequest {
             MasterRequest::ListMasters => (Operation::ListMasters, ""),
             MasterRequest::ListProblems
             | MasterRequest::GetRelease
+            | MasterRequest::CheckMaster
+            | MasterRequest::CheckWorker
             | MasterRequest::Access(AccessRequest::ListWarnings) => (Operation::Status, ""),
             MasterRequest::Access(AccessRequest::List) => (Operation::ListUsers, ""),
             MasterRequest::Access(AccessRequest::Save) => (Operation::BackupUsers, ""),

@@ -13,7 +13,7 @@ use super::lock::{LockRequest, LockResponse};
 use super::owner::RequestOwner;
 use super::release::NodeRelease;
 use super::survey::{Recovery, WorkerSurvey};
-use super::{IndexDefinition, TokenMark, WorkerActivity};
+use super::{IndexDefinition, NodeCheck, TokenMark, WorkerActivity};
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -452,6 +452,10 @@ pub enum MasterRequest {
         /// The hash of the change, with its target and its arguments.
         content: u64,
     },
+    /// Makes the master that is asked check its disk and its replica. Release 0.1.2 cannot read it.
+    CheckMaster,
+    /// The same for a worker.
+    CheckWorker,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -513,4 +517,6 @@ pub enum MasterResponse {
         /// The database that was created last before the key was first reserved.
         last_database: DatabaseId,
     },
+    /// What a node has found in its check.
+    Checked(Box<NodeCheck>),
 }

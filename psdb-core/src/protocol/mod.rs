@@ -22,6 +22,7 @@ mod introduction;
 mod lock;
 mod lookup;
 mod master;
+mod node_check;
 mod operation;
 mod owner;
 pub(crate) mod previous;
@@ -67,6 +68,9 @@ pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,
 };
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use node_check::NodeCheck;
+pub(crate) use node_check::ReplicaCheck;
 pub use operation::{Effect, LimitClass, Operation};
 pub use owner::{RequestOwner, UserKey};
 pub use previous::requests::Ownable;

@@ -17,6 +17,7 @@ macro_rules! kinds {
     (
         found { $($found:ident $found_name:literal: $found_advice:literal,)* }
         reported { $($symptom:ident $name:literal, $opening:literal: $advice:literal,)* }
+        found_later { $($later:ident $later_name:literal: $later_advice:literal,)* }
     ) => {
         /// The kind of a problem. Programs decide by the kind; the text of a problem may change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -24,6 +25,7 @@ macro_rules! kinds {
         pub enum ProblemKind {
             $(#[doc = concat!("`", $found_name, "`: ", $found_advice, ".")] $found,)*
             $(#[doc = concat!("`", $name, "`: ", $advice, ".")] $symptom,)*
+            $(#[doc = concat!("`", $later_name, "`: ", $later_advice, ".")] $later,)*
         }
 
         /// A kind of problem that a node reports.
@@ -35,13 +37,14 @@ macro_rules! kinds {
 
         impl ProblemKind {
             /// All kinds of this release.
-            pub const ALL: &[ProblemKind] = &[$(Self::$found,)* $(Self::$symptom,)*];
+            pub const ALL: &[ProblemKind] = &[$(Self::$found,)* $(Self::$symptom,)* $(Self::$later,)*];
 
             /// Returns the name in JSON, gRPC and Python, such as `disk_full`.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$found => $found_name,)*
                     $(Self::$symptom => $name,)*
+                    $(Self::$later => $later_name,)*
                 }
             }
 
@@ -50,6 +53,7 @@ macro_rules! kinds {
                 match self {
                     $(Self::$found => $found_advice,)*
                     $(Self::$symptom => $advice,)*
+                    $(Self::$later => $later_advice,)*
                 }
             }
 
@@ -140,6 +144,15 @@ kinds! {
         Storage "storage_failed", "its disk takes no writes":
             "check that disk, and the data directory of the node; if its data is lost, replace the \
              node with one of a new name",
+    }
+    // Released kinds keep their numbers, so these cannot stand with the first ones.
+    found_later {
+        Unreachable "nodes_cut_off":
+            "check the network, the firewall and the peer addresses between these nodes; until \
+             then, stop no other node",
+        OneReplica "one_replica":
+            "a cluster keeps the number of replicas that it began with: make backups, or restore \
+             one into a new cluster with --replicas 3",
     }
 }
 

@@ -23,7 +23,8 @@ use super::Core;
 use super::expiry::ExpiryTasks;
 use super::replicas::Replicas;
 use crate::protocol::{
-    Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, Recovery, ShardLoad,
+    Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck, Recovery,
+    ShardLoad,
 };
 use crate::raft::{Group, NEWEST_LEVEL};
 use crate::shard::Shard;
@@ -38,8 +39,8 @@ use crate::types::{Address, Error, Generation, GroupId, Result, ShardId};
 const FIRST_MAP_INTERVAL: Duration = Duration::from_millis(25);
 /// How many more heartbeats a worker with a map sends so often while it waits for the newest level.
 const FIRST_LEVEL_HEARTBEATS: u32 = 40;
-/// How often a worker reports its problems and its level. Until all nodes of the cluster understand
-/// that level, it reports after every heartbeat.
+/// How often a worker reports its problems and its level, unless the problems change. Until all
+/// nodes of the cluster understand that level, it reports after every heartbeat.
 const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
 /// How long one heartbeat may take, with the search for the leading master.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,7 +65,7 @@ impl Heartbeats {
     async fn run(mut self) {
         let core = self.core.clone();
         let mut last_report = None;
-        let mut damage = Vec::new();
+        let mut problems = Vec::new();
         let mut trim_task = None;
         let mut expiry_tasks = ExpiryTasks::new();
         let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
@@ -82,10 +83,11 @@ impl Heartbeats {
 
             let now = core.env.instant();
             let every = if is_settled() { CONDITION_INTERVAL } else { Duration::ZERO };
-            let before = std::mem::replace(&mut damage, core.replicas.repairs().findings());
-            if before != damage || last_report.is_none_or(|last| now.elapsed_since(last) >= every) {
+            let before = std::mem::replace(&mut problems, core.problems());
+            if before != problems || last_report.is_none_or(|last| now.elapsed_since(last) >= every)
+            {
                 last_report = Some(now);
-                if core.stop.unless(self.report_condition()).await.is_none() {
+                if core.stop.unless(self.report_condition(problems.clone())).await.is_none() {
                     return;
                 }
             }
@@ -123,14 +125,11 @@ impl Heartbeats {
 
     /// Reports to the masters the problems of this node, its clock, and the newest level of rules
     /// that it understands. The answer has the level that all nodes understand.
-    async fn report_condition(&self) {
-        let mut problems = self.core.replicas.problems();
-        problems.extend(self.core.expiry.problem());
-        problems.extend(self.core.transactions.problem());
+    async fn report_condition(&self, problems: Vec<String>) {
         let condition = Condition {
             name: self.core.options.name.clone(),
             time: self.core.env.now(),
-            problems: problems.into_iter().map(String::from).collect(),
+            problems,
             level: NEWEST_LEVEL,
         };
         let request = MasterRequest::ReportCondition(condition);
@@ -235,6 +234,19 @@ pub(super) async fn run(core: Arc<Core>) {
 }
 
 impl Core {
+    /// The problems that this worker knows without a check, each in one sentence.
+    fn problems(&self) -> Vec<String> {
+        let others = self.expiry.problem().into_iter().chain(self.transactions.problem());
+        self.replicas.problems().into_iter().chain(others).map(String::from).collect()
+    }
+
+    /// Checks this worker for a client that waits for `timeout`.
+    pub(super) async fn check(&self, timeout: Duration) -> NodeCheck {
+        let (storage, replicas) = self.replicas.check(NodeCheck::time_within(timeout)).await;
+        let problems = storage.map(String::from).into_iter().chain(self.problems()).collect();
+        NodeCheck { name: self.options.name.clone(), replicas, problems }
+    }
+
     /// What this worker tells the masters about itself.
     pub(super) fn heartbeat(&self) -> Heartbeat {
         let identity = self.directory.identity();

@@ -418,7 +418,7 @@ impl Handler for Worker {
                 Box::pin(async move { core.raft_message(message.group, &message.body).await })
             }
             Service::Shard => Box::pin(async move { core.shard_message(&message).await }),
-            Service::Master => Box::pin(async move { core.master_message(&message.body).await }),
+            Service::Master => Box::pin(async move { core.master_message(&message).await }),
         }
     }
 
@@ -452,8 +452,11 @@ impl Handler for Worker {
 
 impl Core {
     /// Answers a request to the masters. A worker can only tell about itself.
-    async fn master_message(&self, body: &[u8]) -> Bytes {
-        let answer = match frame::decode(body) {
+    async fn master_message(&self, message: &Message) -> Bytes {
+        let answer = match frame::decode(&message.body) {
+            Ok(MasterRequest::CheckWorker) => {
+                Ok(MasterResponse::Checked(Box::new(self.check(message.timeout).await)))
+            }
             Ok(MasterRequest::GetRelease) => {
                 Ok(MasterResponse::Release(NodeRelease::own(&self.options.name)))
             }

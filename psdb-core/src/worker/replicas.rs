@@ -40,12 +40,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use tokio::sync::{Mutex, watch};
 
 use super::fence::Fence;
 use crate::env::lock::{RwLock, rank};
 use crate::env::{Env, Instant, Task};
-use crate::protocol::{Finding, Symptom};
+use crate::protocol::{Finding, ReplicaCheck, Symptom};
 use crate::raft::{Group, GroupOptions, LogHome, RaftConfig, Repairs, Replacement};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
@@ -96,9 +97,6 @@ struct Running {
     group: Group<Shard>,
     _watch: Task<()>,
 }
-
-/// A replica that lacks more entries is reported as a problem.
-const LAGGING_ENTRIES: u64 = 10_000;
 
 impl Replicas {
     pub(super) fn new(
@@ -176,6 +174,13 @@ impl Replicas {
         self.unused.write().remove(&shard);
     }
 
+    /// Checks the disk and all replicas that run, within `time`.
+    pub(super) async fn check(&self, time: Duration) -> (Option<Finding>, Vec<ReplicaCheck>) {
+        let running = self.all();
+        let replicas = join_all(running.values().map(|replica| replica.check(time)));
+        join(self.home.check_storage(time), replicas).await
+    }
+
     /// Problems of this worker that no other node can detect, each in one sentence.
     pub(super) fn problems(&self) -> Vec<Finding> {
         let full = Symptom::DiskFull.finding("and takes no new documents");
@@ -228,20 +233,12 @@ impl Replicas {
         self.home.repairs()
     }
 
-    /// The replicas of other workers that lack many entries of the groups that lead here.
+    /// The replicas of other workers that lack much of the groups that lead here.
     fn lagging(&self) -> Vec<Finding> {
         let mut behind: SortedMap<Address, Vec<String>> = SortedMap::new();
         for (shard, group) in self.all() {
-            let status = group.status();
-            for (node, matched) in &status.matched {
-                let lacks = status.last_log.0.saturating_sub(matched.0);
-                // A replica without a vote is on its way to a new worker.
-                if let Some(address) = status.voters.get(node)
-                    && lacks > LAGGING_ENTRIES
-                    && !group.lacks_room(*node)
-                {
-                    behind.entry(address.clone()).or_default().push(shard.to_string());
-                }
+            for address in group.far_behind() {
+                behind.entry(address).or_default().push(shard.to_string());
             }
         }
         let describe = |(address, shards): (Address, Vec<String>)| {

@@ -464,6 +464,8 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::ReportCondition(condition), ""),
         (MasterRequest::ListProblems, "cluster"),
         (MasterRequest::GetActivity, "cluster"),
+        (MasterRequest::CheckMaster, "cluster"),
+        (MasterRequest::CheckWorker, "cluster"),
         (MasterRequest::GetSession, "all"),
         (MasterRequest::GetRelease, "cluster"),
         (MasterRequest::IndexBefore { age: Duration::ZERO }, "all"),

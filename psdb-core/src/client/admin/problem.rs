@@ -70,6 +70,23 @@ pub enum Problem {
         /// Which ones.
         shards: Vec<ShardId>,
     },
+    /// Replicas run, but lack committed writes. If another node stops, writes wait for them.
+    Behind {
+        /// The name of their node.
+        node: String,
+        /// Their shards; empty for the replica of a master.
+        shards: Vec<ShardId>,
+    },
+    /// A node does not reach others, although the client does. If a leader stops, they may be
+    /// unable to elect another one.
+    Unreachable {
+        /// Its name.
+        node: String,
+        /// The names of the others.
+        others: Vec<String>,
+    },
+    /// Each shard has one replica, although there are workers for three. This is a warning.
+    OneReplica,
 }
 
 impl Problem {
@@ -87,6 +104,9 @@ impl Problem {
             Problem::UnfinishedRestore { .. } => ProblemKind::UnfinishedRestore,
             Problem::UnfinishedConstraint { .. } => ProblemKind::UnfinishedConstraint,
             Problem::MajorityLost { .. } => ProblemKind::MajorityLost,
+            Problem::Behind { .. } => ProblemKind::Lagging,
+            Problem::Unreachable { .. } => ProblemKind::Unreachable,
+            Problem::OneReplica => ProblemKind::OneReplica,
         }
     }
 
@@ -98,12 +118,14 @@ impl Problem {
     /// Whether the problem may pass within moments, as after a start. A worker becomes suspect or
     /// dead only after some seconds, so this is no such problem.
     pub(super) fn may_pass(&self) -> bool {
-        !matches!(
-            self,
-            Problem::Worker { status: WorkerStatus::Suspect | WorkerStatus::Dead, .. }
-                | Problem::Reported { .. }
-                | Problem::UnfinishedRestore { .. }
-        )
+        match self {
+            Problem::Worker { status, .. } => *status == WorkerStatus::Alive,
+            Problem::Reported { .. } => {
+                matches!(self.kind(), ProblemKind::Lagging | ProblemKind::Storage)
+            }
+            Problem::UnfinishedRestore { .. } => false,
+            _ => true,
+        }
     }
 }
 
@@ -149,6 +171,18 @@ impl fmt::Display for Problem {
             Problem::UnfinishedConstraint { constraint } => write!(f, "{constraint} is not ready"),
             Problem::MajorityLost { shards } => {
                 write!(f, "no majority of the replicas runs: {}", ShardList(shards))
+            }
+            Problem::Behind { node, shards } if shards.is_empty() => {
+                write!(f, "master '{node}' has not caught up")
+            }
+            Problem::Behind { node, shards } => {
+                write!(f, "worker '{node}' has not caught up: {}", ShardList(shards))
+            }
+            Problem::Unreachable { node, others } => {
+                write!(f, "node '{node}' does not reach '{}'", others.join("', '"))
+            }
+            Problem::OneReplica => {
+                write!(f, "each shard has one replica: the loss of any worker loses documents")
             }
         }
     }

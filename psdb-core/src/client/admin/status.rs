@@ -5,7 +5,9 @@
 //!
 //! ```text
 //! the leading master ─► masters, workers and shards, as it knows them
-//! each master        ─► is it there, and does it know who leads?
+//! each node          ─► does its disk take a write? Have its replicas caught up, and do they
+//!                       reach the other voters? What problems does it have now?
+//! each master        ─► does it know who leads?
 //! each replica       ─► the leader answers behind its read barrier, the others name it;
 //!                       a worker that does not run the replica says so
 //! ```
@@ -16,21 +18,21 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join4, try_join3, try_join4};
 
 use super::problem::Problem;
 use crate::client::Client;
 use crate::codec::frame;
+use crate::env::Instant;
 use crate::protocol::calls;
 use crate::protocol::{
-    MasterInfo, MasterRequest, MasterResponse, ProblemKind, Reply, ShardInfo, ShardRequest,
-    ShardResponse, WorkerInfo, WorkerStatus,
+    MasterInfo, MasterRequest, MasterResponse, NodeCheck, NodeProblem, ProblemKind, ReplicaCheck,
+    Reply, ShardInfo, ShardRequest, ShardResponse, WorkerInfo, WorkerStatus,
 };
+use crate::sorted::Sort as _;
 use crate::transport::{BoxFuture, Service};
-use crate::types::{Address, Error, GroupId, Result, ShardId};
+use crate::types::{Address, Error, GroupId, NodeId, Result, ShardId};
 
-/// How long one node may take to answer.
-const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long the client waits for problems that may pass by themselves.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The pause between two checks.
@@ -65,8 +67,8 @@ impl ClusterStatus {
         ClusterStatus { masters, workers, shards, problems, warnings: Vec::new() }
     }
 
-    /// Whether there is no problem: every node answers, every shard has a leader, and every replica
-    /// runs.
+    /// Whether there is no problem: every node answers and can write, every group has a leader,
+    /// and every replica has caught up and reaches the others.
     pub fn is_healthy(&self) -> bool {
         self.problems.is_empty()
     }
@@ -90,6 +92,90 @@ impl ShardReport {
     }
 }
 
+/// What a node has said about itself.
+struct NodeReport {
+    name: String,
+    address: Address,
+    answers: bool,
+    check: Option<NodeCheck>,
+}
+
+impl NodeReport {
+    fn replicas(&self) -> impl Iterator<Item = &ReplicaCheck> {
+        self.check.iter().flat_map(|check| &check.replicas)
+    }
+
+    /// Its replicas that have not caught up with a leader.
+    fn behind(&self, shards: &[ShardInfo]) -> Option<Problem> {
+        let is_behind = |replica: &&ReplicaCheck| {
+            let Some(shard) = replica.group.shard() else { return !replica.is_fit() };
+            let Some(info) = shards.iter().find(|info| info.shard == shard) else { return false };
+            // The new replica of a move is needed only when it has its vote.
+            let is_incoming = info.moving.as_ref().is_some_and(|(_, to)| *to == self.address);
+            let counts = info.replicas.contains(&self.address) || is_incoming && replica.has_vote;
+            counts && info.leader.is_some() && !replica.is_fit()
+        };
+        let behind: Vec<GroupId> = self.replicas().filter(is_behind).map(|it| it.group).collect();
+        let shards = behind.iter().filter_map(|group| group.shard()).collect();
+        (self.answers && !behind.is_empty())
+            .then(|| Problem::Behind { node: self.name.clone(), shards })
+    }
+
+    /// The nodes that answer the client, but not this node.
+    fn unreachable(&self, all: &[NodeReport]) -> Option<Problem> {
+        let is_cut_off = |other: &&NodeReport| {
+            other.answers && self.replicas().any(|it| it.unreachable.contains(&other.address))
+        };
+        let others: Vec<_> = all.iter().filter(is_cut_off).map(|it| it.name.clone()).collect();
+        (!others.is_empty()).then(|| Problem::Unreachable { node: self.name.clone(), others })
+    }
+}
+
+/// Replaces the problems that nodes have `reported` to the masters by those of their checks.
+fn freshest(mut reported: Vec<NodeProblem>, nodes: &[NodeReport]) -> Vec<NodeProblem> {
+    let checks = || nodes.iter().filter_map(|node| node.check.as_ref());
+    reported.retain(|NodeProblem { node, problem }| {
+        // Only the masters can compare the nodes.
+        let kind = ProblemKind::of_sentence(problem);
+        matches!(kind, ProblemKind::WrongClock | ProblemKind::OldRelease | ProblemKind::Unknown)
+            || checks().all(|check| check.name != *node)
+    });
+    for check in checks() {
+        for problem in &check.problems {
+            let found = NodeProblem { node: check.name.clone(), problem: problem.clone() };
+            // The master and the worker of one node may find the same.
+            if !reported.contains(&found) {
+                reported.push(found);
+            }
+        }
+    }
+    reported.sort_small_by(|one, other| one.node.cmp(&other.node));
+    reported
+}
+
+/// The shards that have no leader, or no replica to spare.
+fn problems_of_shards(shards: &[ShardInfo], reports: &[ShardReport]) -> Vec<Problem> {
+    let mut leaderless = Vec::new();
+    let mut lost = Vec::new();
+    let mut at_risk = Vec::new();
+    for (info, report) in shards.iter().zip(reports) {
+        let running = report.running(&info.replicas);
+        if report.leader.is_none() {
+            leaderless.push(info.shard);
+            lost.extend((running <= info.replicas.len() / 2).then_some(info.shard));
+        } else if is_at_risk(info.replicas.len(), running) {
+            at_risk.push(info.shard);
+        }
+    }
+    let problems = [
+        shards.is_empty().then_some(Problem::Unplaced),
+        (!leaderless.is_empty()).then_some(Problem::Leaderless { shards: leaderless }),
+        (!lost.is_empty()).then_some(Problem::MajorityLost { shards: lost }),
+        (!at_risk.is_empty()).then_some(Problem::ShardsAtRisk { shards: at_risk }),
+    ];
+    problems.into_iter().flatten().collect()
+}
+
 /// Whether some members of a group are missing, and the others are just a majority.
 fn is_at_risk(members: usize, running: usize) -> bool {
     running < members && running == members / 2 + 1
@@ -98,8 +184,9 @@ fn is_at_risk(members: usize, running: usize) -> bool {
 impl Client {
     /// Asks every node for its state, and returns the current state of the cluster.
     ///
-    /// One small message goes to each master and to each replica. If there is a problem that may
-    /// pass by itself, this waits for it a moment: the answer takes at most about 4 s.
+    /// Small messages go to each node and to each replica, and each node syncs its log once. If
+    /// there is a problem that may pass by itself, this waits for it a moment: the answer takes at
+    /// most about 4 s, and not longer than this client's timeout.
     ///
     /// # Errors
     ///
@@ -118,73 +205,107 @@ impl Client {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn status(&self) -> Result<ClusterStatus> {
+        let deadline = self.router.deadline(self.timeout);
         let wait_until = self.router.deadline(STATUS_TIMEOUT.min(self.timeout / 2));
-        loop {
-            let status = self.check_once().await.map_err(with_advice)?;
-            let settled = !status.problems.iter().any(Problem::may_pass);
-            if settled || self.router.has_passed(wait_until) {
-                return Ok(status);
-            }
-            self.router.env().sleep(CHECK_INTERVAL).await;
+        let mut status = self.check_once(deadline).await.map_err(with_advice)?;
+        while status.problems.iter().any(Problem::may_pass) && !self.router.has_passed(wait_until) {
+            self.router.env().sleep(CHECK_INTERVAL.min(self.timeout / 10)).await;
+            status = self.check_once(deadline).await.map_err(with_advice)?;
         }
+        Ok(status)
     }
 
     #[inline(never)]
-    fn check_once(&self) -> BoxFuture<'_, Result<ClusterStatus>> {
+    fn check_once(&self, deadline: Instant) -> BoxFuture<'_, Result<ClusterStatus>> {
         Box::pin(async move {
-            let masters = self.masters().await?;
-            let workers = self.workers().await?;
-            let mut shards = self.shards().await?;
-            let know_leader =
-                join_all(masters.iter().map(|master| self.knows_leader(&master.address)));
-            let (know_leader, reports) =
-                join(know_leader, join_all(shards.iter().map(|shard| self.ask_replicas(shard))))
-                    .await;
+            let client = self.with_timeout(self.router.time_left(deadline));
+            let (masters, workers, mut shards) =
+                try_join3(client.masters(), client.workers(), client.shards()).await?;
 
-            // Masters that do not answer or know no leader.
-            let lost = masters.iter().zip(know_leader).filter(|(_, knows_leader)| !knows_leader);
+            let client = self.with_timeout(self.router.time_left(deadline));
+            let of_masters = masters.iter().map(|master| client.ask_master(master));
+            let of_workers = workers.iter().map(|worker| client.ask_worker(worker));
+            let reports = shards.iter().map(|shard| client.ask_replicas(shard));
+            let (of_masters, of_workers, reports, known) = join4(
+                join_all(of_masters),
+                join_all(of_workers),
+                join_all(reports),
+                client.known_to_masters(),
+            )
+            .await;
+            let (restore, reported, mut warnings) = known?;
+
+            // Leaders that answered replace those that the masters know from heartbeats.
+            for (info, report) in shards.iter_mut().zip(&reports) {
+                info.leader.clone_from(&report.leader);
+            }
+
+            let lost = of_masters.iter().filter(|master| !master.answers);
             let mut problems: Vec<Problem> =
-                lost.map(|(master, _)| Problem::Master { name: master.name.clone() }).collect();
+                lost.map(|master| Problem::Master { name: master.name.clone() }).collect();
             if is_at_risk(masters.len(), masters.len() - problems.len()) {
                 problems.push(Problem::MastersAtRisk);
             }
-            if shards.is_empty() {
-                problems.push(Problem::Unplaced);
-            }
+            let asked = workers.iter().zip(&of_workers);
+            problems.extend(asked.filter_map(|worker| problem_of(worker, &shards, &reports)));
+            problems.extend(problems_of_shards(&shards, &reports));
 
-            // Leaders that answered replace those that the masters know from heartbeats.
-            let mut leaderless = Vec::new();
-            let mut lost = Vec::new();
-            let mut at_risk = Vec::new();
-            for (info, report) in shards.iter_mut().zip(&reports) {
-                info.leader.clone_from(&report.leader);
-                let running = report.running(&info.replicas);
-                if report.leader.is_none() {
-                    leaderless.push(info.shard);
-                    lost.extend((running <= info.replicas.len() / 2).then_some(info.shard));
-                } else if is_at_risk(info.replicas.len(), running) {
-                    at_risk.push(info.shard);
-                }
-            }
-            problems
-                .extend(workers.iter().filter_map(|worker| problem_of(worker, &shards, &reports)));
-            if !leaderless.is_empty() {
-                problems.push(Problem::Leaderless { shards: leaderless });
-            }
-            if !lost.is_empty() {
-                problems.push(Problem::MajorityLost { shards: lost });
-            }
-            if !at_risk.is_empty() {
-                problems.push(Problem::ShardsAtRisk { shards: at_risk });
-            }
+            let nodes: Vec<NodeReport> = of_masters.into_iter().chain(of_workers).collect();
+            problems.extend(nodes.iter().filter_map(|node| node.behind(&shards)));
+            problems.extend(nodes.iter().filter_map(|node| node.unreachable(&nodes)));
+            problems.extend(restore);
+            problems.extend(freshest(reported, &nodes).into_iter().map(Problem::from));
 
-            problems.extend(self.restore_problem(NODE_TIMEOUT).await?);
-            let reported = self.reported_problems().await?.into_iter();
-            problems.extend(reported.map(Problem::from));
-            let mut warnings = self.unfinished_constraints().await?;
-            warnings.extend(self.warnings().await?.into_iter().map(Problem::from));
+            let has_one_replica = shards.first().is_some_and(|shard| shard.replicas.len() == 1);
+            warnings.extend((has_one_replica && workers.len() >= 3).then_some(Problem::OneReplica));
             Ok(ClusterStatus { masters, workers, shards, problems, warnings })
         })
+    }
+
+    /// Returns an unfinished restore, the problems that nodes have reported, and the warnings.
+    async fn known_to_masters(&self) -> Result<(Option<Problem>, Vec<NodeProblem>, Vec<Problem>)> {
+        let (restore, reported, mut warnings, of_nodes) = try_join4(
+            self.restore_problem(self.node_timeout()),
+            self.reported_problems(),
+            self.unfinished_constraints(),
+            self.warnings(),
+        )
+        .await?;
+        warnings.extend(of_nodes.into_iter().map(Problem::from));
+        Ok((restore, reported, warnings))
+    }
+
+    /// How long one node may take to answer. Half of the time stays for another check.
+    fn node_timeout(&self) -> Duration {
+        NodeCheck::TIMEOUT.min(self.timeout / 2)
+    }
+
+    async fn ask_master(&self, master: &MasterInfo) -> NodeReport {
+        let check = self.check_node(&master.name, &master.address, &MasterRequest::CheckMaster);
+        let (report, knows_leader) = join(check, self.knows_leader(&master.address)).await;
+        NodeReport { answers: report.answers && knows_leader, ..report }
+    }
+
+    async fn ask_worker(&self, worker: &WorkerInfo) -> NodeReport {
+        self.check_node(&worker.name, &worker.address, &MasterRequest::CheckWorker).await
+    }
+
+    /// Makes a node check itself.
+    async fn check_node(&self, name: &str, at: &Address, request: &MasterRequest) -> NodeReport {
+        let (group, body) = (GroupId::METADATA, frame::encode(request));
+        let reply = self.router.ask_node(at, Service::Master, group, &body, self.node_timeout());
+        let (answers, check) = match reply.await {
+            Some(Reply::Done(MasterResponse::Checked(check))) => (true, Some(*check)),
+            // Release 0.1.2 cannot read the request.
+            reply => (reply.is_some(), None),
+        };
+        // The masters know a master by its number until it has introduced itself.
+        let is_own = |check: &NodeCheck| {
+            check.name == name || NodeId::from_name(&check.name).to_string() == name
+        };
+        let answers = answers && check.as_ref().is_none_or(is_own);
+        let check = check.filter(|_| answers);
+        NodeReport { name: name.to_owned(), address: at.clone(), answers, check }
     }
 
     /// The pending constraints of the databases that the user may read.
@@ -201,8 +322,13 @@ impl Client {
         let body = frame::encode(&MasterRequest::ListMasters);
         let service = Service::Master;
         let group = GroupId::METADATA;
-        let reply =
-            self.router.ask_node::<MasterResponse>(master, service, group, &body, NODE_TIMEOUT);
+        let reply = self.router.ask_node::<MasterResponse>(
+            master,
+            service,
+            group,
+            &body,
+            self.node_timeout(),
+        );
         matches!(reply.await, Some(Reply::Done(_) | Reply::NotLeader(Some(_))))
     }
 
@@ -215,7 +341,7 @@ impl Client {
         let asked = info.replicas.iter().chain(incoming);
         let body = &body;
         let replies = asked.map(|at| async move {
-            let reply = self.router.ask_node(at, Service::Shard, group, body, NODE_TIMEOUT);
+            let reply = self.router.ask_node(at, Service::Shard, group, body, self.node_timeout());
             (at, reply.await)
         });
 
@@ -243,19 +369,17 @@ fn with_advice(mut error: Error) -> Error {
     error
 }
 
-/// The problem of a worker, if it has one, by its status and by the answers about each shard
-/// (`reports`).
+/// The problem of a worker, if it has one, by its status, its own answer, and the answers about
+/// each shard (`reports`).
 fn problem_of(
-    worker: &WorkerInfo,
+    (worker, own): (&WorkerInfo, &NodeReport),
     shards: &[ShardInfo],
     reports: &[ShardReport],
 ) -> Option<Problem> {
     let at = &worker.address;
     let name = worker.name.clone();
     let held = || shards.iter().zip(reports).filter(|(info, _)| info.replicas.contains(at));
-    let is_silent =
-        held().next().is_some() && !held().any(|(_, report)| report.answered.contains(at));
-    if worker.status != WorkerStatus::Alive || is_silent {
+    if worker.status != WorkerStatus::Alive || !own.answers {
         return Some(Problem::Worker { name, status: worker.status });
     }
 

@@ -96,11 +96,15 @@ pub enum PlantedBug {
     ExpiryNotInFeed,
     /// A reader reports a clearing when the first shard has it.
     ClearNotAwaited,
+    /// Only a replica that lacks very many entries is reported as behind.
+    LagInEntries,
+    /// A node with a damaged entry in its log does not start.
+    DamagedLogStops,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 43] = [
+    pub const ALL: [PlantedBug; 45] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -121,6 +125,8 @@ impl PlantedBug {
         PlantedBug::ClaimWithoutChoice,
         PlantedBug::ErrorBeforeEntry,
         PlantedBug::LookupWithoutMajority,
+        PlantedBug::LagInEntries,
+        PlantedBug::DamagedLogStops,
         PlantedBug::ReadShardsNotPrepared,
         PlantedBug::ReadsDoNotWait,
         PlantedBug::LookupsDoNotWait,
@@ -169,6 +175,8 @@ impl PlantedBug {
             PlantedBug::ClaimWithoutChoice => "claim-without-choice",
             PlantedBug::ErrorBeforeEntry => "error-before-entry",
             PlantedBug::LookupWithoutMajority => "lookup-without-majority",
+            PlantedBug::LagInEntries => "lag-in-entries",
+            PlantedBug::DamagedLogStops => "damaged-log-stops",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
             PlantedBug::ReadsDoNotWait => "reads-do-not-wait",
             PlantedBug::LookupsDoNotWait => "lookups-do-not-wait",

@@ -1,0 +1,49 @@
+//! What a node finds when `status` makes it check itself.
+//!
+//! **See also:** `raft::group::check`, which checks a replica; `client::admin::status`, which asks.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::{Address, GroupId};
+
+/// A node's answer to [`super::MasterRequest::CheckMaster`] or
+/// [`super::MasterRequest::CheckWorker`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCheck {
+    /// Its name. It may have the address that another node had before.
+    pub(crate) name: String,
+    /// Its replicas that run.
+    pub(crate) replicas: Vec<ReplicaCheck>,
+    /// Its problems, each in one sentence.
+    pub(crate) problems: Vec<String>,
+}
+
+/// Whether a replica could stand in for another one now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReplicaCheck {
+    pub(crate) group: GroupId,
+    /// Whether it is a voter, as far as it knows.
+    pub(crate) has_vote: bool,
+    /// Whether it has all entries that were committed when the check began.
+    pub(crate) has_caught_up: bool,
+    /// The nodes of other voters that do not answer it.
+    pub(crate) unreachable: Vec<Address>,
+}
+
+impl ReplicaCheck {
+    pub(crate) fn is_fit(&self) -> bool {
+        self.has_vote && self.has_caught_up
+    }
+}
+
+impl NodeCheck {
+    /// How long a client waits for the answer at most.
+    pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
+
+    /// Returns how long a check may take, so that its answer arrives within `timeout`.
+    pub(crate) fn time_within(timeout: Duration) -> Duration {
+        timeout.min(NodeCheck::TIMEOUT) * 3 / 4
+    }
+}
