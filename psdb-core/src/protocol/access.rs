@@ -505,16 +505,19 @@ impl ShardEnvelope {
 }
 
 impl ShardRequest {
-    /// The roles that a client needs besides [`ShardRequest::need`], because a transaction names
+    /// The roles that a client needs besides [`ShardRequest::need`], because a request names
     /// several databases. Those for writing come first.
     pub fn further_needs(&self) -> Vec<(Role, DatabaseId)> {
         let with_role = |(operation, database)| (role_for(operation), database);
         self.steps().into_iter().map(with_role).collect()
     }
 
-    /// The operations that a request of a transaction checks or applies, each with its database.
-    /// Those that write come first.
+    /// The operations of a request that names several databases, each with its database. Those
+    /// that write come first.
     pub fn steps(&self) -> Vec<(Operation, DatabaseId)> {
+        if let ShardRequest::StatsOf { databases } = self {
+            return databases.iter().map(|database| (Operation::GetDatabase, *database)).collect();
+        }
         let ShardRequest::Transaction(request) = self else { return Vec::new() };
         let to_read = |reads: &Reads| (Operation::Get, reads.database);
         let to_write = |writes: &Writes| (operation_of_commits(&writes.commits), writes.database);
@@ -579,6 +582,10 @@ impl ShardRequest {
             ShardRequest::Count { database, .. } => (Operation::Count, database),
             ShardRequest::Explain { database, .. } => (Operation::Explain, database),
             ShardRequest::Stats { database } => (Operation::GetDatabase, database),
+            // Its databases are among the steps.
+            ShardRequest::StatsOf { .. } => {
+                return Some((Operation::ListDatabases, Subject::Nothing));
+            }
             ShardRequest::FeedState { database } => (Operation::GetFeed, database),
             ShardRequest::Feed(request) => (Operation::Watch, &request.database),
             ShardRequest::Indexes { database } | ShardRequest::IndexRoom { database } => {

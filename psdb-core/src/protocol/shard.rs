@@ -292,6 +292,11 @@ pub enum ShardRequest {
     },
     /// Returns records of a feed, and may wait for them. From level 4 on.
     Feed(Box<FeedRequest>),
+    /// As [`ShardRequest::Stats`], for several databases. Release 0.1.2 cannot read it.
+    StatsOf {
+        /// The databases.
+        databases: Vec<DatabaseId>,
+    },
 }
 
 impl ShardRequest {
@@ -782,6 +787,8 @@ pub enum ShardResponse {
     FeedState(Option<Box<FeedState>>),
     /// The answer to [`ShardRequest::Feed`].
     Feed(Box<FeedPage>),
+    /// The answer to [`ShardRequest::StatsOf`], in its order; `None` if a database is not open.
+    StatsOf(Vec<Option<ShardStats>>),
 }
 
 impl ShardResponse {

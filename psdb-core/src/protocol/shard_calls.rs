@@ -124,6 +124,8 @@ calls! {
 
     Stats { database: DatabaseId } = ShardRequest::Stats { database };
         -> ShardStats { ShardResponse::Stats(stats) => stats }
+    StatsOf { databases: Vec<DatabaseId> } = ShardRequest::StatsOf { databases };
+        -> Vec<Option<ShardStats>> { ShardResponse::StatsOf(all) => all }
     Indexes { database: DatabaseId } = ShardRequest::Indexes { database };
         -> Vec<IndexStatus> { ShardResponse::Indexes(all) => all }
     IndexRoom { database: DatabaseId } = ShardRequest::IndexRoom { database };

@@ -196,6 +196,9 @@ impl Core {
                     self.state_for((shard, replica), envelope, Caller::Plain, timeout).await?;
                 self.read(replica, state, request).await
             }
+            ShardRequest::StatsOf { databases } => {
+                Box::pin(self.stats_of((shard, replica), databases, timeout)).await
+            }
             ShardRequest::IndexRoom { database } => {
                 Box::pin(super::index_builder::check_room(replica, database, timeout)).await
             }
@@ -266,6 +269,26 @@ impl Core {
             | ShardRequest::Bound { .. }
             | ShardRequest::Stale { .. } => Err(Error::unexpected_response("a client").into()),
         }
+    }
+
+    /// Returns the sizes of several databases, behind one read barrier.
+    async fn stats_of(
+        &self,
+        place @ (_, replica): (ShardId, &Group<Shard>),
+        databases: Vec<DatabaseId>,
+        timeout: Duration,
+    ) -> Answer<ShardResponse> {
+        replica.read_barrier(timeout).await?;
+        let mut all = Vec::new();
+        for database in databases {
+            let request = ShardRequest::Stats { database }.into();
+            all.push(match self.state_for(place, request, Caller::Plain, timeout).await {
+                Ok((_, state)) => state.database(database).ok().map(|view| view.stats()),
+                Err(ProposeError::Failed(Error::DatabaseGone { .. })) => None,
+                Err(error) => return Err(error),
+            });
+        }
+        Ok(ShardResponse::StatsOf(all))
     }
 
     /// Reads from a state that is at most `max_age` old.

@@ -541,6 +541,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Count { database, handle: 4, filter: None, deny_full_scan }, readers),
         (ShardRequest::Explain { database, handle: 5, query: query(), analyze: false }, readers),
         (ShardRequest::Stats { database }, readers),
+        (ShardRequest::StatsOf { databases: vec![database] }, readers),
         (ShardRequest::Constraint { database, request: ConstraintRequest::Backlog }, readers),
         (
             ShardRequest::Constraint {

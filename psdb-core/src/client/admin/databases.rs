@@ -5,13 +5,17 @@
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 
+use futures_util::future::join_all;
+
 use super::indexes::with_shown_fields;
 use super::own_databases::hide_own;
 use crate::client::{Client, Database};
 use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{
-    DatabaseInfo, IndexDefinition, MasterInfo, NodeProblem, ShardInfo, ShardStats, WorkerInfo,
+    DatabaseInfo, DatabaseState, IndexDefinition, MasterInfo, NodeProblem, ShardInfo, ShardStats,
+    WorkerInfo, shard_calls,
 };
+use crate::sorted::SortedMap;
 use crate::transport::leader_caller::Attempts;
 use crate::types::{
     Address, DatabaseId, Error, Feature, GroupId, RequestId, Result, ShardId,
@@ -210,9 +214,13 @@ impl Client {
     /// [`crate::Error::Unavailable`] with the shard that did not answer.
     pub async fn list_databases(&self) -> Result<Vec<DatabaseSummary>> {
         let infos = self.ask(calls::ListDatabases {}).await?;
+        let sizes = self.sizes_of(&infos).await?;
         let mut summaries = Vec::with_capacity(infos.len());
-        for info in infos.into_iter().map(shown) {
-            let found = self.database(&info.name).stats().await;
+        for (info, size) in infos.into_iter().map(shown).zip(sizes) {
+            let found = match size {
+                Some(size) => Ok(size),
+                None => self.database(&info.name).stats().await,
+            };
             match found {
                 Ok(ShardStats { documents, bytes }) => {
                     summaries.push(DatabaseSummary { info, documents, bytes });
@@ -223,6 +231,44 @@ impl Client {
             }
         }
         Ok(summaries)
+    }
+
+    /// Returns the sizes of databases, with one request to each shard. `None` for a database that
+    /// has to be asked alone: it is changing, or a leader of release 0.1.2 has a part of it.
+    async fn sizes_of(&self, infos: &[DatabaseInfo]) -> Result<Vec<Option<ShardStats>>> {
+        let is_ready = |info: &DatabaseInfo| info.state == DatabaseState::Ready;
+        let mut sizes: Vec<_> =
+            infos.iter().map(|it| is_ready(it).then(ShardStats::default)).collect();
+        let mut places: SortedMap<ShardId, Vec<usize>> = SortedMap::new();
+        for (place, info) in infos.iter().enumerate().filter(|(_, info)| is_ready(info)) {
+            for shard in &info.shards {
+                places.entry(*shard).or_default().push(place);
+            }
+        }
+
+        let deadline = self.router.deadline(self.timeout);
+        let asked = places.iter().map(|(shard, places)| {
+            let databases = places.iter().map(|place| infos[*place].id).collect();
+            self.router.ask_shard(*shard, shard_calls::StatsOf { databases }, deadline)
+        });
+        for (answer, places) in join_all(asked).await.into_iter().zip(places.values()) {
+            let mut parts = match answer {
+                Ok(parts) => parts.into_iter(),
+                // The leader is older, or a database was deleted, and its permission with it.
+                Err(Error::NotReady { .. } | Error::PermissionDenied { .. }) => {
+                    Vec::new().into_iter()
+                }
+                Err(error) => return Err(error),
+            };
+            for place in places {
+                let both = sizes[*place].zip(parts.next().flatten());
+                sizes[*place] = both.map(|(sum, part)| ShardStats {
+                    documents: sum.documents + part.documents,
+                    bytes: sum.bytes + part.bytes,
+                });
+            }
+        }
+        Ok(sizes)
     }
 
     /// Returns one database's name, shards and indexes.
