@@ -662,11 +662,12 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "status",
-        "status [--check]",
+        "status [--check] [--wait [DURATION]]",
         "show whether the cluster is healthy, and what is wrong",
         "Each problem comes with advice. With --check the exit code is 0 if the cluster is\n\
-         healthy, 8 if it has problems, and 5 if no master leads or none can be reached.\n\n  \
-         status\n  status --check",
+         healthy, 8 if it has problems, and 5 if no master leads or none can be reached.\n\
+         --wait is such a check, after waiting until the cluster is healthy, at most DURATION.\n\n  \
+         status\n  status --check\n  status --wait 10m",
     ),
     topic(
         "console",

@@ -45,7 +45,7 @@ use std::io::{BufReader, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use psdb::env::DiskStats;
@@ -209,13 +209,40 @@ async fn start(settings: &Settings) -> Exit {
     with_database(settings, output, Work::Command(Box::new(command), name)).await
 }
 
+/// Opens the database. `status --wait` also waits for masters that cannot be reached yet, and that
+/// counts towards its limit.
+async fn connect(
+    settings: &Settings,
+    output: &mut Output,
+    work: &mut Work<'_>,
+) -> Result<ShellConnection, Failure> {
+    let begun = Instant::now();
+    let mut is_first = true;
+    loop {
+        let opened = ShellConnection::open(settings).await;
+        let Work::Command(command, _) = work else { return opened };
+        let Command::Status { wait: Some(limit), .. } = &mut **command else { return opened };
+        let left = limit.saturating_sub(begun.elapsed());
+        let is_down =
+            matches!(&opened, Err(Failure::Database { error, .. }) if error.is_unavailable());
+        if !is_down || left.is_zero() {
+            *limit = left;
+            return opened;
+        }
+        if std::mem::take(&mut is_first) {
+            output.note("waiting: no master can be reached");
+        }
+        tokio::time::sleep(run::WAIT_INTERVAL).await;
+    }
+}
+
 /// Opens the database, runs the commands and closes the database.
-async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) -> Exit {
+async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'_>) -> Exit {
     let opened = or_interrupted(async {
         if let Some(database) = &settings.database {
             psdb::validate_database_name(database)?;
         }
-        ShellConnection::open(settings).await
+        connect(settings, &mut output, &mut work).await
     });
     let connection = match opened.await {
         Ok(connection) => connection,

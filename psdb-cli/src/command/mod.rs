@@ -159,6 +159,8 @@ pub(crate) enum Command {
     /// With `check`, the exit code says whether the cluster is healthy.
     Status {
         check: bool,
+        /// How long to wait until it is; [`Duration::MAX`] for no limit.
+        wait: Option<Duration>,
     },
     Lock(Lock),
     User(User),

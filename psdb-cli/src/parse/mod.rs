@@ -185,7 +185,7 @@ impl Parser<'_> {
             "workers" => Command::Workers,
             "masters" => Command::Masters,
             "shards" => Command::Shards { by_name: self.flag("--names")? },
-            "status" => Command::Status { check: self.flag("--check")? },
+            "status" => self.status()?,
             "worker" => Command::Member(self.worker()?),
             "upgrade" => Command::Member(self.upgrade()?),
             "master" => Command::Member(self.master()?),
@@ -269,6 +269,19 @@ impl Parser<'_> {
             Some(word) => Ok(word.to_string()),
             None => Err(format!("'{}' needs {what}", self.name)),
         }
+    }
+
+    fn status(&mut self) -> Parsed<Command> {
+        let check = self.flag("--check")?;
+        if !self.flag("--wait")? {
+            return Ok(Command::Status { check, wait: None });
+        }
+        // A wait that ends without health always fails, as a check does.
+        self.flag("--check")?;
+        let limit = self.tokens.word()?.map(settings::duration).transpose();
+        let limit = limit.map_err(|failure| failure.message())?;
+        self.flag("--check")?;
+        Ok(Command::Status { check: true, wait: Some(limit.unwrap_or(Duration::MAX)) })
     }
 
     /// Takes the name of a file or a directory.

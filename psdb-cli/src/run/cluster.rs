@@ -3,9 +3,10 @@
 //! `status` also answers when the cluster does not work: it says what is wrong, and in `psdb dev`
 //! it lists the nodes of this process. It waits at most [`STATUS_TIMEOUT`] for each part of its
 //! answer. `status --check` has the same answer, and also says by its exit code what it has found.
+//! `status --wait` is such a check, after it has waited for health.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use psdb::client::{ClusterStatus, DatabaseSummary, Problem};
 use psdb::cluster::NodeState;
@@ -18,6 +19,8 @@ use crate::failure::Failure;
 use crate::output::Json;
 use crate::output::simple::{bytes, table};
 
+/// The pause between two checks of `status --wait`.
+pub(crate) const WAIT_INTERVAL: Duration = Duration::from_millis(200);
 /// What stands for the release of a node that has not told it.
 const UNKNOWN: &str = "unknown";
 /// What stands for the name of a worker that its address does not identify. No name has it.
@@ -126,14 +129,33 @@ impl Runner {
         Ok(())
     }
 
-    pub(super) async fn status(&mut self, check: bool) -> Done {
-        let nodes = match self.connection.dev_cluster() {
-            Some(cluster) => Some(cluster.nodes().await),
-            None => None,
-        };
-        let stopped = nodes.iter().flatten().filter(|node| !node.running).count();
+    pub(super) async fn status(&mut self, check: bool, wait: Option<Duration>) -> Done {
+        let begun = Instant::now();
+        let mut awaited = Vec::new();
+        let (nodes, summary) = loop {
+            let nodes = match self.connection.dev_cluster() {
+                Some(cluster) => Some(cluster.nodes().await),
+                None => None,
+            };
+            let stopped = nodes.iter().flatten().filter(|node| !node.running).count();
+            let summary = Summary::gather(&self.client(), stopped).await;
 
-        let (mut text, mut fields, exit) = match Summary::gather(&self.client(), stopped).await {
+            let obstacles = match &summary {
+                Ok(summary) if !summary.is_healthy() => summary.obstacles(),
+                Err(error) if error.is_unavailable() => vec!["no master leads".to_owned()],
+                _ => break (nodes, summary),
+            };
+            if wait.is_none_or(|limit| begun.elapsed() >= limit) {
+                break (nodes, summary);
+            }
+            for new in obstacles.iter().filter(|obstacle| !awaited.contains(*obstacle)) {
+                self.output.note(&format!("waiting: {new}"));
+            }
+            awaited = obstacles;
+            tokio::time::sleep(WAIT_INTERVAL).await;
+        };
+
+        let (mut text, mut fields, exit) = match summary {
             Ok(summary) => {
                 let exit = if summary.is_healthy() { Exit::DONE } else { Exit::UNHEALTHY };
                 (summary.text(), summary.fields(), exit)
@@ -214,17 +236,19 @@ struct Summary {
 
 impl Summary {
     async fn gather(client: &Client, stopped: usize) -> psdb::Result<Summary> {
-        // Both wait for nodes that do not answer, so they do it at the same time.
-        let (cluster, releases) = tokio::join!(
+        // All wait for nodes that do not answer, so they do it at the same time.
+        let (cluster, releases, databases) = tokio::join!(
             with_timeout("the masters", client.status()),
             with_timeout("the masters", client.releases()),
+            with_timeout("the shards", client.list_databases()),
         );
-        Ok(Summary {
-            cluster: cluster?,
-            releases: releases?,
-            databases: with_timeout("the shards", client.list_databases()).await,
-            stopped,
-        })
+        Ok(Summary { cluster: cluster?, releases: releases?, databases, stopped })
+    }
+
+    /// What keeps the cluster from being healthy.
+    fn obstacles(&self) -> Vec<String> {
+        let problems = self.cluster.problems.iter().map(ToString::to_string);
+        problems.chain(self.databases.as_ref().err().map(ToString::to_string)).collect()
     }
 
     fn leader(&self) -> Option<&MasterInfo> {

@@ -37,6 +37,7 @@ mod watch;
 mod writes;
 
 pub(crate) use backup::{prune, verify};
+pub(crate) use cluster::WAIT_INTERVAL;
 
 use psdb::Client;
 use psdb::operations::{Documents, Reading};
@@ -225,7 +226,7 @@ impl Runner {
             Command::Workers => self.workers().await,
             Command::Masters => self.masters().await,
             Command::Shards { by_name } => self.shards(by_name).await,
-            Command::Status { check } => self.status(check).await,
+            Command::Status { check, wait } => self.status(check, wait).await,
             Command::Lock(lock) => self.lock(&lock).await,
             Command::User(user) => self.user(user).await,
             Command::Member(change) => self.change_members(change).await,

@@ -166,3 +166,12 @@ fn ctrl_c_ends_the_waiting_and_the_drain_continues() {
     assert_eq!(worker(&mut shell, "worker-2")["draining"], false);
     assert_eq!(shell.end().code, 0);
 }
+
+#[test]
+fn status_waits_for_health_until_its_limit() {
+    let ran = run(&["dev"], "kill worker-1\nstatus --wait 1s\n");
+    assert!(ran.code == 8 && ran.err.contains("waiting: worker 'worker-1'"), "{ran:?}");
+
+    let ran = run(&["dev"], "kill worker-1\nrestart worker-1\nstatus --wait\n");
+    assert!(ran.code == 0 && ran.out.lines().any(|line| line == "healthy"), "{ran:?}");
+}

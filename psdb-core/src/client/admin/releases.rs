@@ -139,7 +139,8 @@ impl Client {
         request: &MasterRequest,
     ) -> Option<Reply<MasterResponse>> {
         let body = frame::encode(request);
-        self.router.ask_node(at, Service::Master, GroupId::METADATA, &body, NODE_TIMEOUT).await
+        let timeout = NODE_TIMEOUT.min(self.timeout);
+        self.router.ask_node(at, Service::Master, GroupId::METADATA, &body, timeout).await
     }
 
     /// Tells the first two releases apart by a request that only the second one can read.
