@@ -182,6 +182,21 @@ pub fn unchecked_payload(bytes: &[u8]) -> &[u8] {
 /// The payload of `bytes`, which must be exactly one frame of `version`.
 #[doc(hidden)]
 pub fn payload_of(version: u8, bytes: &[u8]) -> Result<&[u8], FrameError> {
+    verify(bytes)?;
+    if bytes[8] != version {
+        return Err(FrameError::Version(bytes[8]));
+    }
+    Ok(&bytes[HEADER_BYTES..])
+}
+
+/// Whether `bytes` are one frame of any version, with the right checksum.
+#[doc(hidden)]
+pub fn is_intact(bytes: &[u8]) -> bool {
+    verify(bytes).is_ok()
+}
+
+#[inline]
+fn verify(bytes: &[u8]) -> Result<(), FrameError> {
     let actual = bytes.len() as u64;
     if bytes.len() < HEADER_BYTES {
         return Err(FrameError::Length { expected: HEADER_BYTES as u64, actual });
@@ -196,10 +211,7 @@ pub fn payload_of(version: u8, bytes: &[u8]) -> Result<&[u8], FrameError> {
     if stored != computed {
         return Err(FrameError::Checksum { stored, computed });
     }
-    if bytes[8] != version {
-        return Err(FrameError::Version(bytes[8]));
-    }
-    Ok(&bytes[HEADER_BYTES..])
+    Ok(())
 }
 
 /// Returns an error if this version of PSDB cannot read the frame. Looks only at the frame's

@@ -15,6 +15,7 @@
 
 use std::io;
 
+use super::damaged_entries::is_confined;
 use crate::env::File;
 
 /// The size of a batch without its records.
@@ -156,6 +157,20 @@ impl<'f> BatchReader<'f> {
 
     /// Reads the batch at `offset`, if there is a valid one.
     pub(super) fn read(&mut self, offset: u64) -> io::Result<Found<'_>> {
+        self.read_with(offset, false)
+    }
+
+    /// As [`BatchReader::read_or_reread`], but a batch counts as valid if only payloads of its
+    /// entries are damaged.
+    pub(super) fn read_despite_entries(&mut self, offset: u64) -> io::Result<Found<'_>> {
+        let Found::Batch(Batch { bytes, chain, crc }) = self.read_or_reread(offset)? else {
+            return self.read_with(offset, true);
+        };
+        let length = bytes.len();
+        Ok(Found::Batch(Batch { bytes: self.bytes(offset, length)?, chain, crc }))
+    }
+
+    fn read_with(&mut self, offset: u64, allows_damaged_entries: bool) -> io::Result<Found<'_>> {
         let remaining = self.len.saturating_sub(offset);
         if remaining == 0 {
             return Ok(Found::End);
@@ -179,8 +194,10 @@ impl<'f> BatchReader<'f> {
         // Check the records.
         let bytes = self.bytes(offset, HEADER_BYTES + length)?;
         let stored = u32_at(&header, 8);
-        let computed = salt.checksum(&header, &bytes[HEADER_BYTES..]);
-        if stored != computed {
+        let records = &bytes[HEADER_BYTES..];
+        let computed = salt.checksum(&header, records);
+        let is_valid = |records: &[u8]| salt.checksum(&header, records) == stored;
+        if stored != computed && !(allows_damaged_entries && is_confined(records, is_valid)) {
             let reason = format!("checksum {stored:#010x}, expected {computed:#010x}");
             return Ok(Found::Damage(reason));
         }

@@ -19,6 +19,9 @@
 //! An entry is *live* until it is truncated or purged. Opening a log returns the live entries, the
 //! floor and the slots of each stream.
 //!
+//! A payload should be a frame (`codec::frame`). A *damaged entry* is returned with a payload that
+//! is no valid frame: with the wrong bytes, or empty.
+//!
 //! The log is cut into segments. A new segment begins with a *checkpoint*, a copy of all floors and
 //! slots, so that it can be replayed without the segments before it. The oldest segment is removed
 //! when no stream has a live entry in it. When the log is long and less than half of it is live,
@@ -29,7 +32,8 @@
 //! Invariants:
 //! 1. `done(Ok)` is called only when the records are durable, and in the order of submission.
 //! 2. At most one batch is unsynced, so only the last batch of the last segment may be torn.
-//!    `recovery` cuts only that batch off; any other damage is [`StorageError::Corrupt`].
+//!    `recovery` cuts only that batch off; any other damage is [`StorageError::Corrupt`], unless it
+//!    is confined to payloads of entries.
 //! 3. After an I/O error the log is poisoned: nothing more is written and nothing is retried.
 //! 4. Records that would contradict the log are refused before they are written.
 //! 5. One owner at a time: the directory is locked until the last write has ended.
@@ -41,6 +45,7 @@
 //! soon.
 
 mod batch;
+mod damaged_entries;
 mod entry_index;
 mod preallocation;
 mod queue;

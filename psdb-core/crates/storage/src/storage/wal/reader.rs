@@ -9,7 +9,8 @@
 //! damaged only if the entry should still be in that batch.
 //!
 //! Invariants:
-//! 1. An entry is returned only from a batch whose checksum is right.
+//! 1. An entry is returned only from a batch that is intact, except for payloads whose own checksum
+//!    shows their damage.
 //! 2. Only one batch is in memory at a time, in addition to the entries that are returned.
 //!
 //! **Not supported:** entries that are not durable yet. The caller that submitted them has them.
@@ -200,7 +201,7 @@ fn batch_entries(
     offset: u64,
     stream: u64,
 ) -> io::Result<Result<BTreeMap<u64, Bytes>, String>> {
-    Ok(match reader.read(offset)? {
+    Ok(match reader.read_despite_entries(offset)? {
         Found::Batch(batch) => stream_entries(batch.records(), stream),
         Found::End => Err("the file ends here".to_owned()),
         Found::Damage(reason) => Err(reason),

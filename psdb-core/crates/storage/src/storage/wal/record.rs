@@ -223,6 +223,11 @@ impl<'a> Parts<'a> {
         Parts { rest: bytes }
     }
 
+    /// How many bytes follow the last part.
+    pub(super) fn rest_bytes(&self) -> usize {
+        self.rest.len()
+    }
+
     /// The next part, or `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Part>, String> {
         if self.rest.is_empty() {

@@ -15,7 +15,8 @@
 //! **What is damage.** At most one batch is unsynced at any time. So a valid batch behind an
 //! invalid one, such as the seal of a clean close, proves that the invalid one was durable. That is
 //! reported, and nothing is changed. A segment's checkpoint cannot be torn: it was durable before
-//! the segment got its name.
+//! the segment got its name. If only payloads of entries are damaged (`damaged_entries`), the batch
+//! is replayed, and these payloads are returned as they are.
 //!
 //! **Written once more.** After a failed sync, the system may show bytes that the disk does not
 //! have, and another sync does not write them. Only the last batch or the name of the last segment
@@ -28,7 +29,7 @@
 //! 3. Everything that is returned survives a power loss right afterwards.
 //! 4. One wrong read cuts nothing off, and is not written to the disk.
 //!
-//! **Not supported:** repair. The node gets its data from its peers again.
+//! **See also:** `salvage`, for a log that does not open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -42,6 +43,7 @@ use super::record::{Part, Parts, Record, encode_checkpoint, repeat_bytes};
 use super::segment::{self, HEADER_BYTES, Segment, SegmentHeader, file_name};
 use super::streams::{Bounds, Live, StreamState, Streams};
 use super::{RecoveredStream, WalOptions, WalReport, WalStats, preallocation};
+use crate::codec::frame;
 use crate::env::{Disk, Env, File, OpenMode};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::storage::LOG_TARGET;
@@ -346,11 +348,27 @@ impl Replay {
         let mut reader = BatchReader::new(&**file, header.salt).map_err(read_failed)?;
         let mut offset = HEADER_BYTES as u64;
         let mut last_offset = None;
+        let mut later = None;
         let damage = loop {
             if last_offset.is_some() && end.is_some() && self.chain == end {
                 break None;
             }
-            match reader.read_or_reread(offset).map_err(read_failed)? {
+            let mut found = reader.read_or_reread(offset).map_err(read_failed)?;
+            if let Found::Damage(reason) = found {
+                // The last batch may be torn instead.
+                let next = self.chain.unwrap_or(chain);
+                later = if end.is_some() {
+                    None
+                } else {
+                    reader.find_later(offset + 1, next).map_err(read_failed)?
+                };
+                found = if end.is_some() || later.is_some() {
+                    reader.read_despite_entries(offset).map_err(read_failed)?
+                } else {
+                    Found::Damage(reason)
+                };
+            }
+            match found {
                 Found::Batch(batch) => {
                     if last_offset.is_some() {
                         self.streams.begin_batch(offset..offset + batch.bytes.len() as u64);
@@ -358,7 +376,7 @@ impl Replay {
                     if let Err(reason) = self.batch(header.number, &batch, last_offset.is_none()) {
                         return corrupt(offset, reason);
                     }
-                    last_offset = Some(offset);
+                    (last_offset, later) = (Some(offset), None);
                     offset += batch.bytes.len() as u64;
                 }
                 Found::End if last_offset.is_none() => break None,
@@ -375,8 +393,7 @@ impl Replay {
             if end.is_some() {
                 return corrupt(offset, format!("{reason}, before the next segment begins"));
             }
-            let next = self.chain.unwrap_or(chain);
-            if let Some(later) = reader.find_later(offset + 1, next).map_err(read_failed)? {
+            if let Some(later) = later {
                 return corrupt(offset, format!("{reason}; a later batch is at offset {later}"));
             }
         }
@@ -384,6 +401,8 @@ impl Replay {
         let torn_bytes = reader.begun_bytes(offset).map_err(read_failed)?;
         let last_batch = match reader.read_or_reread(last_offset).map_err(read_failed)? {
             Found::Batch(batch) => batch.bytes.to_vec(),
+            // Only that of the last segment is written again.
+            _ if end.is_some() => Vec::new(),
             _ => return corrupt(last_offset, "this batch was valid a moment ago".into()),
         };
         Ok(LastSegment { segment, last_batch: (last_offset, last_batch), torn_bytes })
@@ -444,12 +463,18 @@ impl Replay {
     fn repeat(&mut self, stream: u64, index: u64, payload: Bytes) -> Result<(), String> {
         self.streams.repeat(stream, index, repeat_bytes(&payload))?;
         let entries = self.entries.entry(stream).or_default();
-        match entries.insert(index, payload) {
-            Some(before) if before != entries[&index] => {
-                Err(format!("entry {index} of stream {stream} is repeated with another content"))
+        // Either copy may be damaged.
+        let before = entries.get(&index).filter(|before| frame::is_intact(before));
+        match before {
+            Some(before) if *before != payload && frame::is_intact(&payload) => {
+                return Err(format!(
+                    "entry {index} of stream {stream} is repeated with another content"
+                ));
             }
-            _ => Ok(()),
+            Some(_) => {}
+            None => drop(entries.insert(index, payload)),
         }
+        Ok(())
     }
 
     /// Begins with the checkpoint of the oldest segment. Compares each later checkpoint with the
