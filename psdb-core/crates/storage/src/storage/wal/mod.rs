@@ -52,6 +52,7 @@ mod queue;
 mod reader;
 mod record;
 mod recovery;
+mod scrub;
 mod segment;
 mod streams;
 mod writer;
@@ -62,6 +63,7 @@ use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -75,6 +77,7 @@ use crate::sorted::SortedMap;
 use queue::{Completion, Queue};
 use reader::SegmentReader;
 pub use record::Record;
+pub use scrub::{DamagedSegment, LogPosition};
 use streams::Streams;
 use writer::Writer;
 
@@ -201,6 +204,8 @@ struct Shared {
     env: Env,
     /// The streams that were forgotten before the log was opened; see [`Wal::forgotten`].
     forgotten: BTreeSet<u64>,
+    /// The segments up to this one have to go, because one of them is damaged.
+    evacuated: AtomicU64,
     /// The error that has ended the writer.
     failure: watch::Sender<Option<StorageError>>,
 }
@@ -247,6 +252,7 @@ impl Wal {
             reader: SegmentReader::new(env.disk().clone(), dir),
             env: env.clone(),
             forgotten: recovered.forgotten,
+            evacuated: AtomicU64::new(0),
             failure: watch::Sender::new(None),
         });
 

@@ -65,6 +65,10 @@ impl SegmentReader {
         SegmentReader { disk, dir: dir.to_owned() }
     }
 
+    pub(super) fn path(&self, segment: u64) -> PathBuf {
+        self.dir.join(file_name(segment))
+    }
+
     /// Returns live entries of a stream from the start of `range` on, until their payloads reach
     /// `limit` bytes, or the range or the log ends. Returns at least one if there is any.
     pub(super) fn entries(
@@ -98,7 +102,7 @@ impl SegmentReader {
                 // It is damage if the entry has not moved. Otherwise the loop tries its new place.
                 Err(ReadFailure::Changed(reason)) => {
                     if streams.lock().find(stream, next).is_some_and(|(now, _)| now == place) {
-                        let path = self.dir.join(file_name(place.segment));
+                        let path = self.path(place.segment);
                         return Err(StorageError::corrupt(&path, place.offset, reason));
                     }
                 }
@@ -157,7 +161,7 @@ impl SegmentReader {
     }
 
     fn open(&self, segment: u64) -> Result<(Arc<dyn File>, PathBuf), ReadFailure> {
-        let path = self.dir.join(file_name(segment));
+        let path = self.path(segment);
         match self.disk.open(&path, OpenMode::Read) {
             Ok(file) => Ok((file, path)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -175,7 +179,7 @@ impl SegmentReader {
         stream: u64,
         indexes: Range<u64>,
     ) -> Result<Entries, StorageError> {
-        let path = self.dir.join(file_name(place.segment));
+        let path = self.path(place.segment);
         let corrupt = |reason: String| StorageError::corrupt(&path, place.offset, reason);
         let read_failed = |error| StorageError::io("read", &path, error);
         let file = self.disk.open(&path, OpenMode::Read).map_err(read_failed)?;

@@ -143,6 +143,18 @@ impl Streams {
         self.segments.len()
     }
 
+    /// The number of the oldest segment.
+    pub(super) fn oldest(&self) -> u64 {
+        self.segments.front().map_or(0, |oldest| oldest.number)
+    }
+
+    /// The first segment from `number` on, and the offset at which its last batch ends; 0 if it has
+    /// only its checkpoint.
+    pub(super) fn segment_from(&self, number: u64) -> Option<(u64, u64)> {
+        let found = self.segments.iter().find(|segment| segment.number >= number)?;
+        Some((found.number, found.bytes))
+    }
+
     /// From now on, applied records are in segment `number`.
     pub(super) fn begin_segment(&mut self, number: u64) {
         self.segments.push_back(Segment { number, newest_batch: 0, bytes: 0 });
@@ -238,13 +250,16 @@ impl Streams {
     /// The oldest segment, if all segments together have more than `limit` bytes and at most half
     /// of these are live. Over all segments, repeating the live entries then frees at least twice
     /// as many bytes as it writes. On a nearly full disk there is no limit, and it is enough if
-    /// that holds for the oldest segment. Its live entries always have to fit well.
-    pub(super) fn repeatable(&self, limit: u64, room: DiskRoom) -> Option<u64> {
+    /// that holds for the oldest segment. Its live entries always have to fit well. A segment up to
+    /// `evacuated` is always worth the work.
+    pub(super) fn repeatable(&self, limit: u64, room: DiskRoom, evacuated: u64) -> Option<u64> {
         let oldest = self.segments.front().filter(|_| self.segments.len() > 1)?;
         let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
         let is_sparse = || 2 * self.entry_index.bytes() <= bytes;
         let copied = 2 * self.entry_index.bytes_in(oldest.number);
-        let is_worth = if room.is_nearly_full() {
+        let is_worth = if oldest.number <= evacuated {
+            true
+        } else if room.is_nearly_full() {
             copied <= oldest.bytes || is_sparse()
         } else {
             bytes > limit && is_sparse()

@@ -6,8 +6,8 @@
 //! 2. Write the batch and sync it.
 //! 3. Apply its records to [`Streams`](super::streams::Streams).
 //! 4. Answer the callers that wait.
-//! 5. Maintain the files. If the log is too long, copy some live entries of the oldest segment to
-//!    the end. Remove segments without live entries. Prepare the file of the next segment.
+//! 5. Maintain the files. If the log is too long or damaged, copy some live entries of the oldest
+//!    segment to the end. Remove segments without live entries. Prepare the next segment's file.
 //!
 //! The writer stays on its blocking thread for a short time and waits for the next batch there. So
 //! under load a write costs only two thread switches, one there and one back.
@@ -27,7 +27,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::batch::{BatchBuffer, Chain, HEADER_BYTES, MAX_RECORD_BYTES, Salt};
 use super::entry_index::Place;
@@ -224,6 +227,9 @@ impl Writer {
             };
 
             // Maintain the files while no caller waits.
+            if self.segment.number <= self.evacuated() && !self.room.is_critical() {
+                self.begin_segment()?;
+            }
             self.repeat_oldest()?;
             self.remove_free_segments()?;
             self.prepare_segment()?;
@@ -248,13 +254,22 @@ impl Writer {
             && self.segment.len + (HEADER_BYTES + bytes) as u64 <= self.capacity(0)
     }
 
+    /// The last segment that has to go because of damage.
+    fn evacuated(&self) -> u64 {
+        self.shared.evacuated.load(Ordering::Relaxed)
+    }
+
     /// Whether the files need work after a batch.
     fn needs_maintenance(&self) -> bool {
         let has_old_segment = {
             let streams = self.shared.streams.lock();
-            streams.removable().or(streams.repeatable(self.options.log_bytes, self.room)).is_some()
+            streams
+                .removable()
+                .or(streams.repeatable(self.options.log_bytes, self.room, self.evacuated()))
+                .is_some()
         };
         has_old_segment
+            || self.segment.number <= self.evacuated()
             || self.unprepared().is_some()
             || self.room.is_nearly_full() && self.spare.filled() > 0
             || self.spare.lacks(self.segment.number + 1, self.spare_due())
@@ -381,7 +396,7 @@ impl Writer {
     fn repeat_oldest(&mut self) -> Result<(), StorageError> {
         let (oldest, live) = {
             let streams = self.shared.streams.lock();
-            let oldest = streams.repeatable(self.options.log_bytes, self.room);
+            let oldest = streams.repeatable(self.options.log_bytes, self.room, self.evacuated());
             let Some(oldest) = oldest else { return Ok(()) };
             (oldest, streams.live_in(oldest).take(REPEATED_RUNS).collect::<Vec<_>>())
         };
@@ -391,7 +406,21 @@ impl Writer {
         let mut size = 0;
         for (stream, offset, range) in live {
             let place = Place { segment: oldest, offset };
-            for (index, payload) in self.shared.reader.batch_entries(place, stream, range)? {
+            let read = || self.shared.reader.batch_entries(place, stream, range.clone());
+            let is_damage = |error: &StorageError| {
+                matches!(error, StorageError::Corrupt { .. }) || oldest <= self.evacuated()
+            };
+            // One wrong read must lose nothing.
+            let entries =
+                read().or_else(|error| if is_damage(&error) { read() } else { Err(error) });
+            let entries = match entries {
+                Err(error) if is_damage(&error) => {
+                    tracing::error!(target: LOG_TARGET, %error, stream, ?range, "entries are lost");
+                    range.map(|index| (index, Bytes::new())).collect()
+                }
+                entries => entries?,
+            };
+            for (index, payload) in entries {
                 size += payload.len();
                 repeated.push((stream, index, payload));
             }
@@ -438,10 +467,16 @@ impl Writer {
         let capacity = self.capacity(1);
         while let Some(number) = { self.shared.streams.lock().removable() } {
             let disk = &**self.env.disk();
-            if !self.room.is_nearly_full() && self.spare.recycle(disk, number, next, capacity)? {
+            let path = self.dir.join(file_name(number));
+            let is_damaged = number <= self.evacuated();
+            if is_damaged && !disk.exists(&path) {
+                // That is its damage.
+            } else if !is_damaged
+                && !self.room.is_nearly_full()
+                && self.spare.recycle(disk, number, next, capacity)?
+            {
                 self.shared.stats.lock().recycled += 1;
             } else {
-                let path = self.dir.join(file_name(number));
                 disk.remove(&path).map_err(|error| StorageError::io("remove", &path, error))?;
             }
             let synced = disk.sync_dir(&self.dir);
