@@ -52,6 +52,7 @@ mod queue;
 mod reader;
 mod record;
 mod recovery;
+mod salvage;
 mod scrub;
 mod segment;
 mod streams;
@@ -77,6 +78,7 @@ use crate::sorted::SortedMap;
 use queue::{Completion, Queue};
 use reader::SegmentReader;
 pub use record::Record;
+pub use salvage::SalvagedLog;
 pub use scrub::{DamagedSegment, LogPosition};
 use streams::Streams;
 use writer::Writer;
@@ -314,7 +316,7 @@ impl Wal {
             return Err(StorageError::Refused { reason });
         }
         disk.create_dir_all(dir).map_err(|error| StorageError::io("create", dir, error))?;
-        recovery::make(env, dir, streams)
+        recovery::make(env, dir, 1, streams)
     }
 
     /// Verifies every batch of the log in `dir`, their order, and that no live entry is missing.

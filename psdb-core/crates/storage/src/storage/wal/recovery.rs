@@ -50,6 +50,11 @@ use crate::storage::LOG_TARGET;
 use crate::storage::StorageError;
 use crate::types::{PlantedBug, is_planted};
 
+/// The size of the batches of a log that is made at once.
+const MADE_BATCH_BYTES: usize = 1 << 20;
+/// The most lost entries of a stream that are listed. No stream keeps so many.
+const MAX_LOST_ENTRIES: u64 = 1 << 24;
+
 /// A log that is ready to be written to.
 pub(super) struct RecoveredLog {
     /// What each stream holds, for the caller of [`super::Wal::open`].
@@ -171,14 +176,14 @@ fn first_segment(
     create_segment(&**env.disk(), dir, options, (header, bytes), stats)
 }
 
-/// Creates a log that holds `streams`, in a directory without a log. After a crash the log exists
-/// as a whole or not at all.
+/// Creates the segment `number` as a log that holds `streams`. After a crash it exists as a whole
+/// or not at all.
 pub(super) fn make(
     env: &Env,
     dir: &Path,
+    number: u64,
     streams: &BTreeMap<u64, RecoveredStream>,
 ) -> Result<(), StorageError> {
-    let number = 1;
     let salt = Salt::new(env.random_u64(), number);
     let header = SegmentHeader { number, salt, chain: Chain::START };
 
@@ -187,20 +192,23 @@ pub(super) fn make(
         streams.iter().map(|(stream, held)| (*stream, state_without_entries(held))).collect();
     let mut checkpoint = BatchBuffer::new();
     encode_checkpoint(states.iter(), checkpoint.records());
-    let (bytes, chain) = checkpoint.finish(header.salt, header.chain);
+    let (bytes, mut chain) = checkpoint.finish(header.salt, header.chain);
     let mut content = bytes.to_vec();
 
-    // The entries follow in a batch of their own.
+    // The entries follow in batches of their own.
     let mut batch = BatchBuffer::new();
-    for (stream, held) in streams {
-        for (index, payload) in &held.entries {
-            let record =
-                Record::Append { stream: *stream, index: *index, payload: payload.clone() };
-            record.encode(batch.records());
+    let entries = streams.iter().flat_map(|(stream, held)| {
+        held.entries.iter().map(|(index, payload)| (*stream, *index, payload.clone()))
+    });
+    let mut entries = entries.peekable();
+    while let Some((stream, index, payload)) = entries.next() {
+        Record::Append { stream, index, payload }.encode(batch.records());
+        if entries.peek().is_none_or(|(_, _, next)| batch.len() + next.len() > MADE_BATCH_BYTES) {
+            let bytes;
+            (bytes, chain) = batch.finish(header.salt, chain);
+            content.extend_from_slice(bytes);
+            batch.clear(MADE_BATCH_BYTES);
         }
-    }
-    if streams.values().any(|held| !held.entries.is_empty()) {
-        content.extend_from_slice(batch.finish(header.salt, chain).0);
     }
     Segment::create(&**env.disk(), dir, header, &content, None).map(drop)
 }
@@ -232,14 +240,14 @@ fn create_segment(
 }
 
 /// A segment whose header has been read.
-struct SegmentFile {
+pub(super) struct SegmentFile {
     file: Arc<dyn File>,
     path: PathBuf,
-    header: SegmentHeader,
+    pub(super) header: SegmentHeader,
 }
 
 impl SegmentFile {
-    fn open(
+    pub(super) fn open(
         disk: &dyn Disk,
         dir: &Path,
         number: u64,
@@ -257,7 +265,7 @@ impl SegmentFile {
 }
 
 /// The last segment, read to its end.
-struct LastSegment {
+pub(super) struct LastSegment {
     segment: SegmentFile,
     /// Where the last valid batch begins, and its bytes.
     last_batch: (u64, Vec<u8>),
@@ -314,7 +322,7 @@ impl LastSegment {
 
 /// The log as read so far.
 #[derive(Default)]
-struct Replay {
+pub(super) struct Replay {
     streams: Streams,
     /// The live entries of each stream, by index.
     entries: BTreeMap<u64, BTreeMap<u64, Bytes>>,
@@ -329,7 +337,7 @@ struct Replay {
 impl Replay {
     /// Replays one segment until the chain reaches `end`, the chain in the header of the next
     /// segment. The last segment has no `end`, and may end with a torn batch.
-    fn segment(
+    pub(super) fn segment(
         &mut self,
         segment: SegmentFile,
         end: Option<Chain>,
@@ -488,6 +496,27 @@ impl Replay {
         }
         self.streams.begin_segment(segment);
         Ok(())
+    }
+
+    /// Whether a checkpoint has been replayed.
+    pub(super) fn has_begun(&self) -> bool {
+        self.streams.segments() > 0
+    }
+
+    /// Returns what the streams hold so far. A live entry that is missing gets an empty payload.
+    pub(super) fn contents(&self) -> BTreeMap<u64, RecoveredStream> {
+        let mut contents = BTreeMap::new();
+        for (stream, state) in self.streams.states() {
+            let mut entries = self.entries.get(stream).cloned().unwrap_or_default();
+            let Live { first, next } = state.bounds.live.unwrap_or(Live { first: 0, next: 0 });
+            for index in first..next.min(first.saturating_add(MAX_LOST_ENTRIES)) {
+                entries.entry(index).or_default();
+            }
+            let floor = state.bounds.floor.map(|index| (index, state.note.clone()));
+            contents
+                .insert(*stream, RecoveredStream { floor, entries, slots: state.slots.clone() });
+        }
+        contents
     }
 
     /// Returns what the streams hold, after a check that no live entry is missing. A missing one is
