@@ -15,8 +15,8 @@
 //! other when workers have started at other addresses than their logs have.
 //!
 //! If a replica cannot be started, the worker runs the others. After an error of the operating
-//! system, each heartbeat tries the start again, from the same log. A damaged page file is first
-//! replaced by a copy from another replica (`raft::repair`).
+//! system, each heartbeat tries the start again, from the same log. After damage in its page file
+//! or its log, it first gets a copy from another replica (`raft::repair`).
 //!
 //! One founder of each group is preferred, so that leaders are spread evenly. The others create the
 //! group only if that one does not. All create it with the same members, so it does not matter
@@ -307,7 +307,7 @@ impl Replicas {
         self.found_groups().await;
     }
 
-    /// Takes the next step for each replica that cannot start from its page file.
+    /// Takes the next step for each replica that cannot start from its page file or its log.
     async fn replace_damaged(&self, fetches: &mut Fetches) {
         let unusable = self.unusable();
         fetches.retain(|shard, _| unusable.contains_key(shard));
@@ -330,7 +330,8 @@ impl Replicas {
             }
             let (options, node) =
                 (self.options(shard, number), (&self.home, self.transport.clone()));
-            let members = placement.members();
+            let mut members = placement.members();
+            members.extend(placement.moved().members());
             if let Some(fetch) = Replacement::fetch::<Shard>(&options, node, members, &error) {
                 fetches.insert(shard, self.env.spawn(fetch));
             }
@@ -356,6 +357,11 @@ impl Replicas {
         }
         if self.is_closed() {
             return;
+        }
+        if !map.shards.is_empty()
+            && let Err(error) = self.home.claims_are_complete().await
+        {
+            report_failure(&self.failure, error);
         }
         self.placed_at.write().get_or_insert_with(|| self.env.instant());
         *self.map.write() = map;

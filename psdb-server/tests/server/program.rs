@@ -289,12 +289,11 @@ async fn damage_is_65_with_file_and_offset() {
     node.start().await;
     assert_eq!(node.stop("-TERM").await.code(), Some(0));
 
-    // Damage the middle of what was written to the log.
+    // Damage the checkpoint of the log, which has the votes. No other replica has them.
     let log = std::fs::read_dir(data.join("wal")).expect("there is a log");
     let log = log.map(|entry| entry.expect("it can be read").path()).min().expect("a segment");
     let mut bytes = std::fs::read(&log).expect("it can be read");
-    let written = bytes.iter().rposition(|byte| *byte != 0).expect("something was written");
-    bytes[written / 2] ^= 0x55;
+    bytes[68] ^= 0x55;
     std::fs::write(&log, bytes).expect("it can be written");
 
     let damaged = run(&arguments);

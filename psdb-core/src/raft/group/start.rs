@@ -1,8 +1,7 @@
 //! Starts a replica.
 //!
 //! ```text
-//! recover   reads the log and the page file. Nothing is written, so a start that fails here can be
-//!           repeated
+//! recover   reads the log and the page file. A start that fails here can be repeated
 //! run       starts the engine and the other tasks of the replica
 //! ```
 //! **See also:** `group`, which is the running replica.
@@ -125,14 +124,17 @@ async fn recover(
     home: &LogHome,
 ) -> Result<(StartingLog, LogStore, Applier)> {
     let place = home.place(group);
-    let recovered = home.take_log(group).await?;
+    let mut recovered = home.take_log(group).await?;
     let bounds = LogBounds { message: config.message_bytes, tail: config.tail_bytes };
-    let log = LogStore::new(group, home.wal().clone(), &recovered, bounds).map_err(|error| {
-        Error::Corrupt {
-            path: place.dir.with_file_name("wal").display().to_string(),
-            offset: 0,
-            reason: format!("the log of {} does not decode: {error}", group_name(group)),
-        }
+    let mut log = LogStore::new(group, home.wal().clone(), &recovered, bounds);
+    if log.is_err() {
+        recovered.purge_damaged().await?;
+        log = LogStore::new(group, home.wal().clone(), &recovered, bounds);
+    }
+    let log = log.map_err(|error| Error::Corrupt {
+        path: place.dir.with_file_name("wal").display().to_string(),
+        offset: 0,
+        reason: format!("the log of {} does not decode: {error}", group_name(group)),
     })?;
 
     let limits = SessionLimits {

@@ -16,6 +16,7 @@
 //! | has the group | exists or not | the replica starts from both |
 //! | has a record that the replica was removed | exists | the file is renamed, then removed |
 //! | does not have the group | has entries | the replica is refused, and the file stays |
+//! | is damaged | any | see `log_damage` |
 //! | is missing | any | the directory is refused, and the files stay |
 //!
 //! Invariants:
@@ -31,13 +32,14 @@
 //!
 //! **See also:** `master` and `worker`, which decide what groups a node has.
 
+pub(super) mod log_damage;
 pub(super) mod repairs;
 
 use crate::raft::config::GroupOptions;
 use crate::raft::engine::heartbeats::HeartbeatTimer;
 use crate::raft::engine::snapshot_file;
 use crate::raft::log::retention::Retention;
-use crate::raft::log::store::REPLICA_SLOT;
+use crate::raft::log::store::{REPLICA_SLOT, VOTE_SLOT};
 use crate::raft::network::Links;
 use crate::raft::network::addresses::Addresses;
 use crate::raft::state::home_lock::HomeLock;
@@ -46,12 +48,16 @@ use crate::raft::state::raft_state::{RaftState, applied_of};
 use crate::raft::state::replica::ReplicaPlace;
 use crate::raft::state::state_machine::StateError;
 use crate::transport::Transport;
+use log_damage::{LOST_REPLICAS_NOTE, damaged_entries, has_lost_vote, replace_if_safe};
 use repairs::Repairs;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
@@ -80,6 +86,8 @@ pub struct LogHome {
     permitted: Permitted,
     addresses: Addresses,
     repairs: Repairs,
+    /// Whether the directory has the note [`LOST_REPLICAS_NOTE`].
+    has_lost_replicas: Arc<AtomicBool>,
 }
 
 /// A replica that this node has.
@@ -127,7 +135,19 @@ impl LogHome {
         };
         let is_exhausted = env.blocking(check).await?;
 
-        let (wal, recovered) = Wal::open(env, &dir.join("wal"), options).await?;
+        let (wal, recovered) = match Wal::open(env, &dir.join("wal"), options).await {
+            Err(damage @ StorageError::Corrupt { .. }) => {
+                let (own, path, cache) = (env.clone(), dir.to_owned(), cache.clone());
+                let held = lock.hold()?;
+                env.blocking(move || {
+                    let _held = held;
+                    replace_if_safe(&own, &path, &cache, damage)
+                })
+                .await?;
+                Wal::open(env, &dir.join("wal"), options).await?
+            }
+            opened => opened?,
+        };
         for log in recovered.values() {
             check_frames(&dir.join("wal"), log)?;
         }
@@ -155,6 +175,7 @@ impl LogHome {
             permitted: Permitted::default(),
             addresses: Addresses::default(),
             repairs: Repairs::default(),
+            has_lost_replicas: Arc::new(env.disk().exists(&dir.join(LOST_REPLICAS_NOTE)).into()),
         };
 
         // A crash may have happened between the record of a removal and the removal itself.
@@ -224,7 +245,7 @@ impl LogHome {
     }
 
     /// Returns the last entry of `group` in the log or in a checkpoint; `None` if there is neither.
-    /// Call it before the group is started.
+    /// Call it before the group is started. A log that has lost its end may have reached any entry.
     ///
     /// # Errors
     ///
@@ -236,6 +257,9 @@ impl LogHome {
         let last = log.and_then(|log| log.entries.last_key_value()).map(|(last, _)| *last);
         let floor = log.and_then(|log| log.floor.as_ref()).map(|(floor, _)| *floor);
         let logged = last.max(floor).map(LogIndex);
+        if log.is_some_and(has_lost_vote) {
+            return Ok(Some(LogIndex(u64::MAX)));
+        }
         match checkpoint {
             // The start of the replica finds the damage again, and may repair it.
             Err(Error::Corrupt { .. }) if logged.is_some() => Ok(logged),
@@ -243,14 +267,15 @@ impl LogHome {
         }
     }
 
-    /// Returns the entry after which the log of `group` begins, if its start has failed with
-    /// `error` and another page file would help.
-    pub(crate) fn needs_page_file(&self, group: GroupId, error: &Error) -> Option<LogIndex> {
-        let own = self.place(group).path().display().to_string();
-        let replicas = self.replicas.lock();
-        let log = replicas.get(&group)?.log.as_ref()?;
+    /// Returns the log of `group`, if its start has failed with `error` and the state of another
+    /// replica would help.
+    pub(crate) fn needs_copy(&self, group: GroupId, error: &Error) -> Option<RecoveredStream> {
+        let Error::Corrupt { path, .. } = error else { return None };
+        let log = self.replicas.lock().get(&group)?.log.clone()?;
         // tidy-allow(error-text): the path of a file is no wording
-        matches!(error, Error::Corrupt { path, .. } if *path == own).then(|| begins_after(log))
+        let is_page_file = *path == self.place(group).path().display().to_string();
+        let has_loss = || has_lost_vote(&log) || damaged_entries(&log).next().is_some();
+        (is_page_file || has_loss()).then_some(log)
     }
 
     /// Returns what is known about damage in the page files, and about its repair.
@@ -272,12 +297,17 @@ impl LogHome {
             return Err(internal_error(group, "this node already has a replica of it"));
         }
         self.refuse_unknown_page_file(group).await?;
-        if let Some(number) = number {
-            let stream = group.0;
-            let payload = frame::encode(&number);
-            self.wal.write(vec![Record::Slot { stream, slot: REPLICA_SLOT, payload }]).await?;
+        let numbered = number.map(|number| (REPLICA_SLOT, frame::encode(&number)));
+        let lost_vote = self.may_have_lost_replicas().then(|| (VOTE_SLOT, Bytes::new()));
+        let slot = |(slot, payload)| Record::Slot { stream: group.0, slot, payload };
+        let records: Vec<Record> =
+            numbered.into_iter().chain(lost_vote.clone()).map(slot).collect();
+        if !records.is_empty() {
+            self.wal.write(records).await?;
         }
-        let new = KnownReplica { number, log: Some(RecoveredStream::default()) };
+        let mut log = RecoveredStream::default();
+        log.slots.extend(lost_vote);
+        let new = KnownReplica { number, log: Some(log) };
         self.replicas.lock().insert(group, new);
         Ok(())
     }
@@ -304,10 +334,20 @@ impl LogHome {
     /// Returns the last entry in the last checkpoint of `group`; `None` if there is no entry or no
     /// checkpoint.
     async fn checkpointed(&self, group: GroupId) -> Result<Option<LogIndex>> {
+        Ok(self.raft_state(group).await?.applied.map(|id| LogIndex(id.index)))
+    }
+
+    /// Returns the Raft state in the last checkpoint of `group`.
+    pub(crate) async fn raft_state(&self, group: GroupId) -> Result<RaftState> {
         let dir = self.groups.clone();
         let cache = self.cache.clone();
-        let read = move |disk: &dyn Disk| checkpointed(disk, &dir, group, &cache);
+        let read = move |disk: &dyn Disk| raft_state_in(disk, &dir, group, &cache);
         self.with_files(read).await.map_err(|error| error.to_public())
+    }
+
+    /// Returns the directory of the node.
+    fn dir(&self) -> &Path {
+        self.groups.parent().unwrap_or(&self.groups)
     }
 
     /// Refuses a page file with entries whose group is not in the log.
@@ -493,7 +533,10 @@ fn internal_error(group: GroupId, reason: &str) -> Error {
 fn check_frames(wal: &Path, log: &RecoveredStream) -> std::result::Result<(), StorageError> {
     let note = log.floor.iter().map(|(_, note)| note);
     for bytes in log.entries.values().chain(log.slots.values()).chain(note) {
-        frame::check_version(bytes).map_err(|error| StorageError::frame(wal, 0, &error))?;
+        // The version of a damaged entry means nothing.
+        if let Some(error) = frame::check_version(bytes).err().filter(|_| frame::is_intact(bytes)) {
+            return Err(StorageError::frame(wal, 0, &error));
+        }
     }
     Ok(())
 }
@@ -511,13 +554,21 @@ pub(crate) fn checkpointed(
     group: GroupId,
     cache: &PageCache,
 ) -> std::result::Result<Option<LogIndex>, StateError> {
+    Ok(raft_state_in(disk, dir, group, cache)?.applied.map(|id| LogIndex(id.index)))
+}
+
+/// Returns the Raft state in the last checkpoint of `group`; the first one without a checkpoint.
+pub(crate) fn raft_state_in(
+    disk: &dyn Disk,
+    dir: &Path,
+    group: GroupId,
+    cache: &PageCache,
+) -> std::result::Result<RaftState, StateError> {
     if !snapshot_file::has_page_file(disk, dir, group)? {
-        return Ok(None);
+        return Ok(RaftState::default());
     }
     let path = dir.join(snapshot_file::page_file(group));
-    let trees = Store::view_file(disk, &path, cache.clone())?;
-    let raft_state = RaftState::open(&trees)?;
-    Ok(raft_state.applied.map(|id| LogIndex(id.index)))
+    RaftState::open(&Store::view_file(disk, &path, cache.clone())?)
 }
 
 /// Returns whether the directory of a node has lost its log. There was one if the node has joined a

@@ -44,7 +44,7 @@ use crate::types::{GroupId, LogIndex, NodeId, PlantedBug, is_planted};
 
 /// The slot of the vote in the group's stream of the write-ahead log.
 pub(crate) const VOTE_SLOT: u8 = 0;
-const COMMITTED_SLOT: u8 = 1;
+pub(crate) const COMMITTED_SLOT: u8 = 1;
 /// The replica's number in Raft, if that is not the number of its node (`home`).
 pub(crate) const REPLICA_SLOT: u8 = 2;
 
