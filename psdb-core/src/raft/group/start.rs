@@ -76,7 +76,8 @@ fn start(
         let (recovered, log, applier) = recover(kind, group, config, home).await?;
 
         let integrity = applier.integrity().clone();
-        let links = Links { integrity, ..links(&options, home, transport) };
+        let damaged_entry = log.damaged_entry();
+        let links = Links { integrity, damaged_entry, ..links(&options, home, transport) };
 
         // A replica with other voters begins with a probation.
         let past = past_of(&options, &log, &applier);

@@ -33,6 +33,7 @@
 //! **See also:** `master` and `worker`, which decide what groups a node has.
 
 pub(super) mod log_damage;
+mod log_scrub;
 pub(super) mod repairs;
 
 use crate::raft::config::GroupOptions;
@@ -53,15 +54,16 @@ use repairs::Repairs;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::watch;
 
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
-use crate::env::{Disk, Env};
+use crate::env::{Disk, Env, Task};
 use crate::protocol::{Finding, Symptom};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::{
@@ -88,6 +90,7 @@ pub struct LogHome {
     repairs: Repairs,
     /// Whether the directory has the note [`LOST_REPLICAS_NOTE`].
     has_lost_replicas: Arc<AtomicBool>,
+    log_scrub: Arc<OnceLock<Task<()>>>,
 }
 
 /// A replica that this node has.
@@ -175,6 +178,7 @@ impl LogHome {
             permitted: Permitted::default(),
             addresses: Addresses::default(),
             repairs: Repairs::default(),
+            log_scrub: Arc::default(),
             has_lost_replicas: Arc::new(env.disk().exists(&dir.join(LOST_REPLICAS_NOTE)).into()),
         };
 
@@ -629,6 +633,7 @@ pub(in crate::raft) fn links(
         vote_timeout: config.election_min,
         retention: Retention::new(&options.env, (config.keep_entries, config.keep_bytes)),
         integrity: Arc::default(),
+        damaged_entry: watch::Sender::new(None),
         room: Arc::default(),
     }
 }

@@ -1,4 +1,4 @@
-//! What a node knows about damage in its page files, for `status` and for metrics.
+//! What a node knows about damage in its page files and its log, for `status` and for metrics.
 //!
 //! It also limits the scrubs of all its replicas together.
 
@@ -6,16 +6,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Mutex as Turn, watch};
+use tokio::sync::{Mutex as Turn, Notify, watch};
 
 use crate::protocol::{Finding, Symptom};
 use crate::raft::engine::members::group_name;
 use crate::raft::state::replica::ReplicaPlace;
 use crate::sorted::SortedMap;
+use crate::storage::StorageError;
 use crate::types::{Error, GroupId};
 
 /// The default pause between two scrubs of a page file.
 pub(crate) const SCRUB_PAUSE: Duration = Duration::from_mins(10);
+/// How many bytes the scrubs of a node read in a second at most.
+const SCRUB_BYTES_PER_SECOND: u64 = 4 << 20;
 
 /// The damage and the repairs of one node. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +28,9 @@ pub struct Repairs(Arc<Shared>);
 struct Shared {
     record: watch::Sender<Record>,
     scrub_turn: Turn<()>,
+    log_suspicion: Notify,
+    /// Changes whenever the scrub finds damage in the log.
+    log_damage: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +38,8 @@ struct Record {
     node: String,
     scrub_pause: Option<Duration>,
     findings: SortedMap<GroupId, (PathBuf, Finding)>,
+    /// The damaged segment of the log.
+    log: Option<(PathBuf, Finding)>,
     counts: RepairFigures,
 }
 
@@ -39,9 +47,9 @@ struct Record {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct RepairFigures {
-    /// The page files that are damaged now, or whose digests are disputed.
+    /// The files that are damaged now, or whose digests are disputed.
     pub damaged_files: Vec<PathBuf>,
-    /// How often a damaged page file has been repaired.
+    /// How often a damaged file has been repaired.
     pub repaired: u64,
     /// How many pages scrubs have read.
     pub scrubbed_pages: u64,
@@ -53,7 +61,8 @@ impl Repairs {
     /// Returns the present figures.
     pub fn figures(&self) -> RepairFigures {
         let record = self.0.record.borrow();
-        let damaged_files = record.findings.values().map(|(path, _)| path.clone()).collect();
+        let all = record.findings.values().chain(&record.log);
+        let damaged_files = all.map(|(path, _)| path.clone()).collect();
         RepairFigures { damaged_files, ..record.counts.clone() }
     }
 
@@ -67,9 +76,10 @@ impl Repairs {
         self.0.record.send_modify(|record| name.clone_into(&mut record.node));
     }
 
-    /// Returns the problems of all replicas.
+    /// Returns the problems of all replicas, and of the log.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        self.0.record.borrow().findings.values().map(|(_, finding)| finding.clone()).collect()
+        let record = self.0.record.borrow();
+        record.findings.values().chain(&record.log).map(|(_, finding)| finding.clone()).collect()
     }
 
     /// Forgets the problem of a replica.
@@ -112,6 +122,44 @@ impl Repairs {
         self.0.record.send_modify(|record| record.counts.repaired += 1);
         let node = self.0.record.borrow().node.clone();
         tracing::warn!(%node, file = %place.path().display(), "a damaged replica is whole again");
+    }
+
+    /// Notes that a segment of the log is damaged.
+    pub(super) fn log_damaged(&self, error: &StorageError) {
+        let (StorageError::Corrupt { path, .. } | StorageError::Io { path, .. }) = error else {
+            return;
+        };
+        let finding =
+            Symptom::Damaged.finding(format!("(the log): {error}; it is being rewritten"));
+        let node = self.0.record.borrow().node.clone();
+        tracing::error!(%node, file = %path.display(), "{finding}");
+        self.0.record.send_modify(|record| record.log = Some((path.clone(), finding)));
+        self.0.log_damage.send_replace(());
+    }
+
+    /// Notes that the damaged segment is gone.
+    pub(super) fn log_repaired(&self) {
+        self.0.record.send_modify(|record| {
+            record.log = None;
+            record.counts.repaired += 1;
+        });
+        let node = self.0.record.borrow().node.clone();
+        tracing::warn!(%node, "a damaged log is whole again");
+    }
+
+    /// Returns a watch that changes whenever the scrub finds damage in the log.
+    pub(in crate::raft) fn log_damage(&self) -> watch::Receiver<()> {
+        self.0.log_damage.subscribe()
+    }
+
+    /// Starts the next scrub of the log at once when it is notified.
+    pub(in crate::raft) fn log_suspicion(&self) -> &Notify {
+        &self.0.log_suspicion
+    }
+
+    /// Returns how long a scrub has to take for this many bytes.
+    pub(in crate::raft) fn scrub_time(bytes: u64) -> Duration {
+        Duration::from_micros(bytes * 1_000_000 / SCRUB_BYTES_PER_SECOND)
     }
 
     pub(in crate::raft) fn scrub_pause(&self) -> Duration {

@@ -35,6 +35,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory};
+use tokio::sync::watch;
 
 use crate::codec::frame;
 use crate::env::Env;
@@ -63,6 +64,8 @@ pub(crate) struct Links {
     pub(crate) vote_timeout: Duration,
     pub(crate) retention: Arc<Retention>,
     pub(crate) integrity: Arc<Integrity>,
+    /// The last entry that a follower needs, and that cannot be read.
+    pub(crate) damaged_entry: watch::Sender<Option<u64>>,
     pub(crate) room: Arc<PeerDiskSpace>,
 }
 
@@ -218,12 +221,19 @@ impl RaftNetwork<Engine> for FollowerLink {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
         let heartbeat = option.hard_ttl();
-        if self.notices.may_leave_out(&request, self.link.env().instant(), heartbeat) {
+        let next = request.prev_log_id.map_or(0, |prev| prev.index + 1);
+        let needs_damaged =
+            request.entries.is_empty() && Some(next) <= *self.link.links.damaged_entry.borrow();
+        if !needs_damaged
+            && self.notices.may_leave_out(&request, self.link.env().instant(), heartbeat)
+        {
             return Ok(AppendEntriesResponse::Success);
         }
 
-        if !request.entries.is_empty()
-            && self.link.links.room.has_just_refused(self.link.to, self.link.env().instant())
+        // The follower gets a heartbeat, and the engine a failure, so that it may purge entries.
+        if needs_damaged
+            || !request.entries.is_empty()
+                && self.link.links.room.has_just_refused(self.link.to, self.link.env().instant())
         {
             let request = AppendEntriesRequest { entries: Vec::new(), ..request };
             return match self.pieces.append(&self.link, request, heartbeat).await {

@@ -18,6 +18,7 @@
 pub(super) mod at_start;
 mod fetch;
 mod health;
+mod log_entries;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,8 +46,6 @@ use crate::types::{Address, Error, NodeId};
 use fetch::{Fetcher, Source, text};
 use health::{Peer, Verdict, examine, judge};
 
-/// How many bytes the scrubs of a node read in a second at most.
-const SCRUB_BYTES_PER_SECOND: u64 = 4 << 20;
 /// How many pages one step of a scrub reads.
 const SCRUB_STEP_PAGES: u64 = 32;
 /// After an attempt to rebuild has failed, the pause is this many times as long as the attempt. So
@@ -104,6 +103,7 @@ impl Repair {
             wal: home.wal().clone(),
             repairs: home.repairs().clone(),
         });
+        home.begin_log_scrub();
         let task = options.env.spawn(repairer.clone().run());
         Repair { repairer, source: Source::default(), _task: task }
     }
@@ -144,6 +144,8 @@ impl Repairer {
             biased;
             () = RoleWatch::new(&self.raft).ended() => {}
             () = self.watch_and_repair() => {}
+            () = self.cover_damaged_log() => {}
+            () = self.purge_damaged_entries() => {}
         }
     }
 
@@ -209,8 +211,7 @@ impl Repairer {
                 return false;
             };
             self.repairs.scrubbed(pages, rest.is_none());
-            let micros = pages * PAGE_BYTES as u64 * 1_000_000 / SCRUB_BYTES_PER_SECOND;
-            self.env.sleep(Duration::from_micros(micros)).await;
+            self.env.sleep(Repairs::scrub_time(pages * PAGE_BYTES as u64)).await;
             next = rest;
         }
 

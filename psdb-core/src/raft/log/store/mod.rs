@@ -34,6 +34,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use tokio::sync::watch;
 
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
@@ -102,6 +103,8 @@ pub(crate) struct LogStore {
     wal: Wal,
     log: Arc<Mutex<Log, rank::GroupLog>>,
     bounds: LogBounds,
+    /// The last entry that a follower needs, and that cannot be read.
+    damaged_entry: watch::Sender<Option<u64>>,
 }
 
 impl LogStore {
@@ -138,7 +141,14 @@ impl LogStore {
         // committed entries, they were never acknowledged. Purged entries are always committed.
         let last = log.last;
         log.committed = log.committed.filter(|_| last.is_some()).min(last).max(log.purged);
-        Ok(LogStore { stream: group.0, wal, log: Arc::new(Mutex::new(log)), bounds })
+        let (log, damaged_entry) = (Arc::new(Mutex::new(log)), watch::Sender::new(None));
+        Ok(LogStore { stream: group.0, wal, log, bounds, damaged_entry })
+    }
+
+    /// Returns the last entry that a follower needs, and that cannot be read. The task that purges
+    /// it resets this.
+    pub(crate) fn damaged_entry(&self) -> watch::Sender<Option<u64>> {
+        self.damaged_entry.clone()
     }
 
     /// Returns the last change of members that was in the log when it was read; `None` if it was
@@ -416,7 +426,15 @@ impl RaftLogReader<Engine> for LogStore {
         end: u64,
     ) -> Result<Vec<Entry>, EngineError> {
         self.log.lock().has_followers = true;
-        self.entries(start..end, self.bounds.message).await
+        if let Ok(entries) = self.entries(start..end, self.bounds.message).await {
+            return Ok(entries);
+        }
+        // A later entry may be the damaged one, or one read was wrong.
+        let first = self.entries(start..start + 1, usize::MAX).await;
+        if first.is_err() {
+            self.damaged_entry.send_modify(|last| *last = Some(start).max(*last));
+        }
+        Ok(first.unwrap_or_default())
     }
 }
 

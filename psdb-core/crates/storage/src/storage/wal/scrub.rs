@@ -23,6 +23,13 @@ pub struct LogPosition {
     offset: u64,
 }
 
+impl LogPosition {
+    /// Whether the step that has returned this has finished a segment.
+    pub fn begins_segment(self) -> bool {
+        self.offset == 0
+    }
+}
+
 /// A segment that a scrub has found damaged.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
