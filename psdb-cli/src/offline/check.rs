@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use bytes::Bytes;
 use psdb::codec::frame;
 use psdb::env::Env;
 use psdb::metadata::{Command, Metadata};
@@ -47,9 +48,16 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
     if offline.is_log_missing()? {
         report.missing_log(&offline, directory, repair);
         report.damages.extend(missing::page_files(&offline, directory)?);
+    } else if repair && is_log_damaged(&offline)? {
+        report.mend_log(&offline, directory);
     }
     let (log, streams) = read_log(&offline, &mut report.damages)?.unzip();
     let streams = streams.unwrap_or_default();
+    let damaged = damaged_entries(&streams);
+    if damaged > 0 && report.damages.is_empty() {
+        let count = counted(damaged, "damaged entries");
+        report.lines.push(format!("the log has {count}, but the page files do not need them"));
+    }
     let prepared = decide_prepared(&offline, directory, streams, report.damages.is_empty())?;
 
     let Report { mut lines, files, repaired, unrepaired, damages } = report;
@@ -64,7 +72,7 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
         fields.push(("log", log_json(&log)));
     }
     lines.extend(prepared.line("the nodes decide them when they run"));
-    if damages.is_empty() {
+    if damages.is_empty() && damaged == 0 {
         lines.push("no damage found".into());
     }
 
@@ -111,8 +119,7 @@ impl Report {
             return self.damages.push(Damage::new(&path, 0, missing.into()));
         }
 
-        let first = [(GroupId::METADATA, frame::encode(&Command::LogWasLost))];
-        match offline.renew_log(&first.into()) {
+        match offline.renew_log(&after_lost_log()) {
             Ok(()) => {
                 let line = format!(
                     "{path}: the log was missing, and a new one was made; what was written after the \
@@ -128,6 +135,26 @@ impl Report {
                 self.damages.push(Damage::new(&path, 0, missing.into()));
             }
         }
+    }
+
+    /// Writes a damaged log anew, and reports what that has lost.
+    fn mend_log(&mut self, offline: &Offline, directory: &Path) {
+        let (text, list) = match offline.mend_log(&after_lost_log()) {
+            Ok(lost) if lost.is_empty() => ("the log was written anew".into(), &mut self.repaired),
+            Ok(lost) => {
+                let files: Vec<_> = lost.iter().map(|group| format!("g{}.psdb", group.0)).collect();
+                let text = format!(
+                    "the log was written anew; what was written to {} from the damage on is lost, \
+                     unless a checkpoint has it",
+                    files.join(", ")
+                );
+                (text, &mut self.repaired)
+            }
+            Err(error) => (format!("the log cannot be repaired: {error}"), &mut self.unrepaired),
+        };
+        let line = format!("{}: {text}", directory.join("wal").display());
+        list.push(Json::text(&*line));
+        self.lines.push(line);
     }
 
     /// Reports the result of a repair.
@@ -183,6 +210,22 @@ impl Report {
         self.damages.extend(Damage::of_pages(path, store.damages));
         self.damages.extend(content.into_iter().map(|reason| Damage::new(path, 0, reason)));
     }
+}
+
+/// The command that keeps the ids of lost databases from being used again.
+fn after_lost_log() -> BTreeMap<GroupId, Bytes> {
+    [(GroupId::METADATA, frame::encode(&Command::LogWasLost))].into()
+}
+
+/// Whether the log does not open, or has a damaged entry.
+fn is_log_damaged(offline: &Offline) -> Result<bool, Failure> {
+    let log = collect_damage(offline.log(), &mut Vec::new())?;
+    Ok(log.is_none_or(|(_, streams)| damaged_entries(&streams) > 0))
+}
+
+fn damaged_entries(streams: &BTreeMap<GroupId, RecoveredStream>) -> u64 {
+    let payloads = streams.values().flat_map(|stream| stream.entries.values());
+    payloads.filter(|payload| !frame::is_intact(payload)).count() as u64
 }
 
 /// Whether votes or receipts of transactions cannot be read. A file that is rebuilt without them

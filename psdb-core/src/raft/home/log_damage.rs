@@ -87,7 +87,7 @@ pub(crate) struct Salvage {
     /// The groups of which this node has the only replica, each with its last checkpoint.
     pub(crate) alone: Vec<(GroupId, RaftState)>,
     /// Whether some group is known to have other members.
-    has_peers: bool,
+    pub(crate) has_peers: bool,
 }
 
 impl Salvage {

@@ -6,6 +6,7 @@
 //! repair     rebuilds the list of used pages in place. If that is not enough, it makes a new file
 //!            from the intact trees, and the state machine rebuilds the others (its indexes)
 //! renew_log  makes a log that begins where the page files end, for a group with one replica
+//! mend_log   drops the damaged part of the log, for a group with one replica
 //! salvage    reads what can be read, and applies the log to it
 //! ```
 //! A new page file replaces the old one only when it is complete and durable. The old file stays,
@@ -27,6 +28,9 @@ use crate::codec::frame;
 use crate::env::Env;
 use crate::raft::engine::{Batch, Entry, LogId, Request, Vote, snapshot_file};
 use crate::raft::home;
+use crate::raft::home::log_damage::{
+    Salvage, damaged_entries, has_lost_vote, last_members, loss_in,
+};
 use crate::raft::log::store::{REPLICA_SLOT, VOTE_SLOT};
 use crate::raft::state::label;
 use crate::raft::state::machine::MachineKind;
@@ -41,7 +45,7 @@ use crate::storage::{
     Draft, PageCache, RecoveredStream, Snapshot, StorageError, Store, StoreReport, Wal,
     lock_existing,
 };
-use crate::types::{Error, GroupId, LogIndex, NodeId, Result};
+use crate::types::{Error, GroupId, LogIndex, Result};
 
 /// How many errors of entries are listed at most.
 const MAX_LISTED_ERRORS: usize = 100;
@@ -128,7 +132,7 @@ impl Offline {
 
     /// Returns an [`Error::Corrupt`] for each group of which only one half is here. Either its page
     /// file is missing and `log` does not begin with the group's first entry, or there is a page
-    /// file with entries whose group is not in `log`.
+    /// file with entries whose group is not in `log`, or `log` is damaged where the group needs it.
     ///
     /// # Errors
     ///
@@ -147,6 +151,12 @@ impl Offline {
                      earlier entries are lost here"
                 );
                 unmatched.push(damaged(*group, reason));
+            }
+            if has_lost_vote(stream) || damaged_entries(stream).next().is_some() {
+                let (disk, dir) = (self.env.disk(), self.dir.join("groups"));
+                let state = home::raft_state_in(&**disk, &dir, *group, &self.cache);
+                let applied = state.ok().and_then(|state| state.applied);
+                unmatched.extend(loss_in(&self.dir, (*group, stream), applied));
             }
         }
 
@@ -193,6 +203,41 @@ impl Offline {
             return Err(Error::Corrupt { path, offset: 0, reason: reason.into() });
         }
         Ok(Wal::make(&self.env, &self.dir.join("wal"), &streams)?)
+    }
+
+    /// Writes a damaged log anew. A group with one replica loses its writes from the first damage
+    /// that no checkpoint covers. Other groups get them from their peers when the node runs.
+    ///
+    /// Returns the groups that may have lost writes. If there are any, each command of `first`
+    /// becomes the next entry of its group.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`]; [`Error::Corrupt`] when no group can be read.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn mend_log(&self, first: &BTreeMap<GroupId, Bytes>) -> Result<Vec<GroupId>> {
+        let mut salvage = Salvage::read(&self.env, &self.dir, &self.cache)?;
+        let is_complete = salvage.log.is_complete;
+        if !is_complete && salvage.alone.is_empty() && !salvage.has_peers {
+            let path = self.dir.join("wal").display().to_string();
+            let reason = "neither the log nor a page file has a replica".to_owned();
+            return Err(Error::Corrupt { path, offset: 0, reason });
+        }
+
+        let mut shortened = Vec::new();
+        for (group, state) in &salvage.alone {
+            let Some(log) = salvage.log.streams.get_mut(&group.0) else { continue };
+            if cut_at_damage(log, state) || !is_complete {
+                shortened.push(*group);
+            }
+        }
+        for (group, state) in salvage.alone.iter().filter(|_| !shortened.is_empty()) {
+            if let Some(log) = salvage.log.streams.get_mut(&group.0) {
+                continue_after_loss(log, state, first.get(group));
+            }
+        }
+        salvage.replace_log(&self.env, &self.dir)?;
+        Ok(shortened)
     }
 
     /// Returns the path of a group's page file.
@@ -399,38 +444,55 @@ fn log_after(
     raft_state: &RaftState,
     first: Option<&Bytes>,
 ) -> Result<RecoveredStream> {
-    let members: Vec<NodeId> = raft_state.membership.nodes().map(|(node, _)| *node).collect();
-    let [node] = members[..] else {
+    let members = raft_state.membership.nodes().count();
+    if members != 1 {
         return Err(Error::NotReady {
             what: format!("making a new log for group {group}"),
             reason: format!(
-                "it has {} replicas, and without its log this one does not know what it promised \
-                 to the others; remove this node from its cluster, and add a new one under a new \
-                 name with an empty directory",
-                members.len()
+                "it has {members} replicas, and without its log this one does not know what it \
+                 promised to the others; remove this node from its cluster, and add a new one \
+                 under a new name with an empty directory"
             ),
         });
-    };
-
-    // The vote is not marked as that of an elected leader, so the next leader begins a new term.
-    let vote = Vote::new(applied.leader_id.term, node);
-    let mut entries = BTreeMap::new();
-    if let Some(command) = first {
-        let log_id = LogId::new(applied.leader_id, applied.index + 1);
-        let request = Request::new(None, command.clone());
-        let batch = Batch { time: raft_state.time, requests: Arc::new([request]) };
-        let entry = Entry { log_id, payload: EntryPayload::Normal(batch) };
-        entries.insert(log_id.index, frame::encode(&entry));
     }
 
-    Ok(RecoveredStream {
-        floor: Some((applied.index, frame::encode(&applied))),
-        entries,
-        slots: BTreeMap::from([
-            (VOTE_SLOT, frame::encode(&vote)),
-            (REPLICA_SLOT, frame::encode(&node)),
-        ]),
-    })
+    let floor = Some((applied.index, frame::encode(&applied)));
+    let mut log = RecoveredStream { floor, ..RecoveredStream::default() };
+    continue_after_loss(&mut log, raft_state, first);
+    Ok(log)
+}
+
+/// Purges the entries that the checkpoint `state` has, and removes all from the next damaged one
+/// on. Returns whether there was such a one.
+fn cut_at_damage(log: &mut RecoveredStream, state: &RaftState) -> bool {
+    if let Some(applied) = state.applied.filter(|id| id.index >= home::begins_after(log).0) {
+        log.entries = log.entries.split_off(&(applied.index + 1));
+        log.floor = Some((applied.index, frame::encode(&applied)));
+    }
+    let damaged = damaged_entries(log).next();
+    damaged.map(|index| log.entries.split_off(&index)).is_some()
+}
+
+/// Lets the only replica of a group go on after the end of its log was lost, with `first` as its
+/// next command.
+fn continue_after_loss(log: &mut RecoveredStream, state: &RaftState, first: Option<&Bytes>) {
+    let last = log.entries.values().next_back().and_then(|it| frame::decode::<Entry>(it).ok());
+    let last = last.map(|entry| entry.log_id).or(state.applied);
+    let node = last_members(state, log).nodes().map(|(node, _)| *node).next();
+    let (Some(last), Some(node)) = (last, node) else { return };
+
+    // The vote is not marked as that of an elected leader, so the next leader begins a new term.
+    let voted = log.slots.get(&VOTE_SLOT).and_then(|it| frame::decode::<Vote>(it).ok());
+    let term = last.leader_id.term.max(voted.map_or(0, |vote| vote.leader_id.term));
+    log.slots.insert(VOTE_SLOT, frame::encode(&Vote::new(term, node)));
+    log.slots.insert(REPLICA_SLOT, frame::encode(&node));
+    if let Some(command) = first {
+        let log_id = LogId::new(last.leader_id, last.index + 1);
+        let request = Request::new(None, command.clone());
+        let batch = Batch { time: state.time, requests: Arc::new([request]) };
+        let entry = Entry { log_id, payload: EntryPayload::Normal(batch) };
+        log.entries.insert(log_id.index, frame::encode(&entry));
+    }
 }
 
 /// Removes a new page file that cannot be used, and returns the reason.
