@@ -88,6 +88,11 @@ impl Inspector<Shard> for ShardInspector {
         Ok(())
     }
 
+    fn verifies(tree: &[u8]) -> bool {
+        // Runs also have entries that are merged already, and that no sum counts.
+        tree.starts_with(DOCUMENTS) || tree.starts_with(INDEX) && !tree.ends_with(RUNS)
+    }
+
     fn finish(mut self, shard: &Shard) -> Result<(), StateError> {
         for (id, database) in shard.all() {
             let found = self.totals.remove(&database.documents_tree[..]).unwrap_or_default();

@@ -640,6 +640,7 @@ impl Parts {
                 RaftReply::Health(self.repair.health(with_digests))
             }
             RaftRequest::Fetch(fetch) => Box::pin(self.repair.serve(fetch)).await,
+            RaftRequest::Keys(request) => Box::pin(self.repair.serve_keys(request)).await,
             RaftRequest::Status(StatusRequest { from, time, members }) => {
                 self.probation.note_members(members, Some(from));
                 Box::pin(self.forget_old_snapshot()).await;

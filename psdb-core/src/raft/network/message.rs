@@ -48,6 +48,8 @@ pub(crate) enum RaftRequest {
     },
     /// Asks whether the disk has space for this many bytes, before a large write.
     Fits { bytes: u64 },
+    /// A damaged replica requests entries that it cannot read. Release 0.1.2 refuses this.
+    Keys(KeysRequest),
 }
 
 /// The answer to a [`RaftRequest`].
@@ -69,6 +71,7 @@ pub(crate) enum RaftReply {
     /// The request needs no other answer.
     Noted,
     Fits(bool),
+    Keys(KeysReply),
 }
 
 /// A part of a snapshot file.
@@ -186,6 +189,27 @@ pub(crate) enum Fetched {
         total: u64,
         bytes: Bytes,
     },
+}
+
+/// Requests the entries of a tree in a range of keys, from the last checkpoint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct KeysRequest {
+    pub(in crate::raft) tree: Bytes,
+    pub(in crate::raft) from: Bytes,
+    /// The first key that is not wanted; `None` for the end of the tree.
+    pub(in crate::raft) until: Option<Bytes>,
+    /// The last entry in the checkpoint of the replica that asks.
+    pub(in crate::raft) checkpoint: LogIndex,
+}
+
+/// The first entries for a [`KeysRequest`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct KeysReply {
+    /// The last entry in the checkpoint that they come from.
+    pub(in crate::raft) checkpoint: LogIndex,
+    pub(in crate::raft) entries: Vec<(Bytes, Bytes)>,
+    /// Whether no more keys follow in the range.
+    pub(in crate::raft) is_last: bool,
 }
 
 /// A replica's report about its state.

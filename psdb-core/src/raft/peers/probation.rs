@@ -165,9 +165,13 @@ impl Probation {
     /// Returns whether the engine may get this request now.
     pub(crate) fn admits(&self, request: &RaftRequest) -> bool {
         match (&*self.standing.borrow(), request) {
-            (_, RaftRequest::Status(_) | RaftRequest::Examine { .. } | RaftRequest::Fetch(_)) => {
-                true
-            }
+            (
+                _,
+                RaftRequest::Status(_)
+                | RaftRequest::Examine { .. }
+                | RaftRequest::Fetch(_)
+                | RaftRequest::Keys(_),
+            ) => true,
             (Standing::Asking | Standing::Refused(_), _) => false,
             (Standing::Limited { floor, term }, RaftRequest::Vote(request)) => {
                 request.vote.leader_id.term > *term && request.last_log_id >= *floor

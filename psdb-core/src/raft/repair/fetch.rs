@@ -39,7 +39,7 @@ const PREPARE_WAIT: Duration = Duration::from_secs(1);
 const OFFER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a replica was not rebuilt, in words.
-type Attempt<T> = Result<T, String>;
+pub(super) type Attempt<T> = Result<T, String>;
 
 /// The sending half, one for each replica.
 #[derive(Default)]

@@ -13,15 +13,18 @@
 //!    crash at any step, the replica starts from one of the two.
 //! 2. A damaged replica serves requests only if no better one can lead.
 //!
-//! **See also:** `state::integrity` for the grades; `at_start` for a replica that cannot start.
+//! **See also:** `state::integrity` for the grades; `at_start` for a replica that cannot start;
+//! `patch` for a group without a healthy replica; `log_entries` for damage in the log.
 
 pub(super) mod at_start;
 mod fetch;
 mod health;
 mod log_entries;
+mod patch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::env::{Env, Task};
@@ -36,7 +39,7 @@ use crate::raft::home::LogHome;
 use crate::raft::home::repairs::Repairs;
 use crate::raft::log::store::LogStore;
 use crate::raft::network::Links;
-use crate::raft::network::message::{Fetch, Health, RaftReply};
+use crate::raft::network::message::{Fetch, Health, KeysRequest, RaftReply};
 use crate::raft::state::applier::Applier;
 use crate::raft::state::integrity::{Damage, Grade};
 use crate::raft::state::machine::MachineKind;
@@ -81,6 +84,8 @@ struct Repairer {
     links: Links,
     wal: Wal,
     repairs: Repairs,
+    /// Whether this replica is halted because its digest differs from that of a majority.
+    is_outvoted: AtomicBool,
 }
 
 impl Repair {
@@ -102,6 +107,7 @@ impl Repair {
             links: links.clone(),
             wal: home.wal().clone(),
             repairs: home.repairs().clone(),
+            is_outvoted: AtomicBool::new(false),
         });
         home.begin_log_scrub();
         let task = options.env.spawn(repairer.clone().run());
@@ -124,6 +130,11 @@ impl Repair {
         let served =
             self.source.serve(fetch, &self.repairer.applier, self.repairer.links.chunk_bytes);
         served.await.map_or_else(RaftReply::Refused, RaftReply::Fetched)
+    }
+
+    /// Answers a damaged replica's request for entries that it cannot read.
+    pub(super) async fn serve_keys(&self, request: KeysRequest) -> RaftReply {
+        self.repairer.serve_keys(request).await.map_or_else(RaftReply::Refused, RaftReply::Keys)
     }
 
     /// Returns whether this replica leaves requests to another one because of `damage`.
@@ -180,6 +191,7 @@ impl Repairer {
                 () = self.until_damage_is_gone() => integrity.acquit(),
             }
             if integrity.grade() == Grade::Whole {
+                self.is_outvoted.store(false, Ordering::Relaxed);
                 self.repairs.repaired(self.applier.place());
             }
         }
@@ -259,11 +271,16 @@ impl Repairer {
                 );
                 self.repairs.report(place, &Symptom::Disputed.finding(text));
             }
-            Verdict::Outvoted(index) => self.applier.halt(Error::Corrupt {
-                path: place.path().display().to_string(),
-                offset: 0,
-                reason: format!("at entry {index} its digest differs from that of most replicas"),
-            }),
+            Verdict::Outvoted(index) => {
+                self.is_outvoted.store(true, Ordering::Relaxed);
+                self.applier.halt(Error::Corrupt {
+                    path: place.path().display().to_string(),
+                    offset: 0,
+                    reason: format!(
+                        "at entry {index} its digest differs from that of most replicas"
+                    ),
+                });
+            }
         }
     }
 
@@ -319,7 +336,13 @@ impl Repairer {
         let peers = self.examine(true).await;
         let (kind, node, at_least) = (self.kind, self.node, self.log.may_begin_after());
         let fetcher = Fetcher { kind, node, links: &self.links, wal: &self.wal, at_least };
-        let copy = fetcher.copy(&peers, self.applier.digests(), self.status().voters.len()).await?;
+        let are_all_damaged =
+            !peers.is_empty() && peers.iter().all(|peer| peer.health.grade != Grade::Whole);
+        let copy = if are_all_damaged && !self.is_outvoted() {
+            self.patch(&peers).await?
+        } else {
+            fetcher.copy(&peers, self.applier.digests(), self.status().voters.len()).await?
+        };
 
         // Only then is it certain that the log here continues the copy.
         let last = copy.state.applied().map_or(0, |id| id.index);
@@ -333,6 +356,10 @@ impl Repairer {
     /// Returns whether a replica with this damage leaves all requests to the others.
     fn defers(&self, damage: &Damage) -> bool {
         !damage.is_last_resort && !self.others().is_empty()
+    }
+
+    fn is_outvoted(&self) -> bool {
+        self.is_outvoted.load(Ordering::Relaxed)
     }
 
     async fn examine(&self, with_digests: bool) -> Vec<Peer> {

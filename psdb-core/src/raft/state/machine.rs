@@ -30,6 +30,8 @@ use crate::types::{Feature, Timestamp};
 pub(crate) struct MachineKind {
     pub(crate) open: fn(&Snapshot) -> Result<Box<dyn Machine>, StateError>,
     pub(crate) inspector: fn() -> Box<dyn MachineInspector>,
+    /// [`Inspector::verifies`].
+    pub(crate) verifies: fn(&[u8]) -> bool,
     /// [`StateMachine::stores`] of an encoded command.
     pub(crate) stores: fn(&[u8]) -> bool,
 }
@@ -39,6 +41,7 @@ impl MachineKind {
         MachineKind {
             open: |trees| Ok(Box::new(S::open(trees)?)),
             inspector: || Box::new(InspectorOf::<S>(S::Inspector::default())),
+            verifies: <S::Inspector as Inspector<S>>::verifies,
             stores: |command| match GroupCommand::decode(command) {
                 Ok(GroupCommand::Plain(command) | GroupCommand::Scoped(_, command)) => {
                     S::stores(&command)

@@ -205,6 +205,26 @@ impl ReplicaState {
         ReplicaState::assemble(kind, place, trees, Some(draft))
     }
 
+    /// Builds the state that is in `trees`, after a check of all their entries.
+    pub(crate) fn inspect(
+        kind: MachineKind,
+        place: &ReplicaPlace,
+        (trees, draft): (Store, Draft),
+    ) -> Result<ReplicaState, StateError> {
+        let mut inspector = (kind.inspector)();
+        let snapshot = trees.snapshot();
+        for tree in snapshot.trees() {
+            for entry in snapshot.iter(tree) {
+                let (key, value) = entry?;
+                inspector.entry(tree, &key, &value)?;
+            }
+        }
+        drop(snapshot);
+        let replica = ReplicaState::assemble(kind, place, trees, Some(draft))?;
+        inspector.finish(&*replica.machine)?;
+        Ok(replica)
+    }
+
     /// Replaces the group's page file with the loaded one, durably and in one step.
     pub(crate) fn publish(&mut self) -> Result<(), StateError> {
         // With two checkpoints of this state, neither superblock needs the log before it.

@@ -227,6 +227,12 @@ pub trait Inspector<S>: Default + Send {
     /// [`StateError::Decode`] when no correct replica has such an entry.
     fn entry(&mut self, tree: &[u8], key: &[u8], value: &bytes::Bytes) -> Result<(), StateError>;
 
+    /// Returns whether a wrong entry in `tree` makes [`Inspector::finish`] fail, even if that entry
+    /// was right at another log index. The default is `false`.
+    fn verifies(_tree: &[u8]) -> bool {
+        false
+    }
+
     /// Compares all entries with the state that was opened from them.
     ///
     /// # Errors
