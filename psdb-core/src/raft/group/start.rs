@@ -97,7 +97,6 @@ fn start(
             return Err(damage);
         }
         recovered.engine_runs();
-        applier.engine_runs();
         let raft =
             raft.map_err(|fatal| applier.failure().unwrap_or_else(|| internal(group, &fatal)))?;
 

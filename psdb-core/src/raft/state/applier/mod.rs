@@ -111,8 +111,6 @@ struct Shared {
     integrity: Arc<Integrity>,
     /// The last entry that the engine has passed, applied or not. Locked while entries are applied.
     passed: Arc<Turn<Option<LogId>>>,
-    /// Whether the engine runs. Damage that is found before makes the start fail.
-    is_running: AtomicBool,
     /// While this has clones, checkpoints let no more of the log go.
     log_hold: Arc<()>,
 }
@@ -216,7 +214,6 @@ impl Applier {
         Ok(Applier(Arc::new(Shared {
             integrity,
             passed: Arc::new(Turn::new(replica.applied())),
-            is_running: AtomicBool::new(false),
             log_hold: Arc::default(),
             replica: RwLock::new(replica),
             earlier_state: Mutex::new(None),
@@ -426,10 +423,7 @@ impl Applier {
             _ => false,
         };
         let error = public_error(&self.0.place, error);
-        let halts = is_damage
-            && self.0.is_running.load(Ordering::Relaxed)
-            && self.failure().is_none()
-            && self.opened().1.nodes().count() > 1;
+        let halts = is_damage && self.failure().is_none() && self.opened().1.nodes().count() > 1;
         if halts {
             self.halt(error);
         } else {
@@ -451,11 +445,6 @@ impl Applier {
             self.0.integrity.halt(error);
             replica.halt();
         });
-    }
-
-    /// Notes that the engine has applied the log that it started with.
-    pub(crate) fn engine_runs(&self) {
-        self.0.is_running.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn integrity(&self) -> &Arc<Integrity> {
