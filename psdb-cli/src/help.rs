@@ -587,9 +587,10 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "restore",
-        "restore DIR [number=N] [DATABASE ...] | --abandon [--yes]",
+        "restore DIR [number=N] [shards=N] [DATABASE ...] | --abandon [--yes]",
         "restore the newest backup of a directory, or backup N: all databases, or only some",
         "The databases must not exist yet. The cluster can have any number of nodes and shards. \
+         A database keeps its number of shards, unless you give one. \
          Documents keep their versions and times. Users that are missing are added, unless you name \
          databases. It needs the permission 'admin' for all databases, or for the only one you \
          name. A restore that was interrupted continues when the command is repeated. --abandon \

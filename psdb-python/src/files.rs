@@ -147,11 +147,14 @@ impl Files {
         py: Python<'_>,
         directory: PathBuf,
         number: Option<u64>,
+        shards: Option<u32>,
         databases: Vec<String>,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let restore = client.restore_from(directory).databases(databases);
+            let restore = shards.into_iter().fold(restore, psdb::client::Restore::shards);
             let done = number.into_iter().fold(restore, psdb::client::Restore::number).await?;
+            let fewer: Vec<&String> = done.with_fewer_shards.iter().map(|(name, _)| name).collect();
             Ok(data!({
                 "number": done.number,
                 "partial": done.is_partial,
@@ -159,6 +162,8 @@ impl Files {
                 "users": done.users,
                 "users_left_out": done.users_left_out.map(|why| why.to_string()),
                 "constraints_left_out": done.constraints_left_out,
+                "with_fewer_shards": fewer,
+                "skipped_backup": done.skipped_backup,
                 "continues_lock_tokens": done.continues_lock_tokens,
                 "documents": done.documents,
                 "bytes": done.bytes,

@@ -208,6 +208,7 @@ pub(crate) enum Backup {
     Restore {
         directory: String,
         number: Option<u64>,
+        shards: Option<u32>,
         databases: Vec<String>,
     },
     /// Abandons a restore that is not complete.

@@ -70,13 +70,18 @@ impl Parser<'_> {
         }
         let directory = self.path("the directory of a backup")?;
         let mut chosen = None;
+        let mut shards = None;
         let mut databases = Vec::new();
         while let Some(word) = self.tokens.word()? {
-            match word.strip_prefix("number=") {
-                Some(value) => once(&mut chosen, number("number", value)?, "'number'")?,
-                None => databases.push(word.to_string()),
+            match word.split_once('=') {
+                Some(("number", value)) => once(&mut chosen, number("number", value)?, "'number'")?,
+                Some(("shards", value)) => {
+                    let count = u32::try_from(number("shards", value)?).unwrap_or(u32::MAX);
+                    once(&mut shards, count, "'shards'")?;
+                }
+                _ => databases.push(word.to_string()),
             }
         }
-        Ok(Backup::Restore { directory, number: chosen, databases })
+        Ok(Backup::Restore { directory, number: chosen, shards, databases })
     }
 }

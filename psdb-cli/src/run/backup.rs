@@ -27,8 +27,8 @@ impl Runner {
     pub(super) async fn backup(&mut self, backup: Backup) -> Done {
         match backup {
             Backup::Write { directory } => self.write_backup(&directory).await,
-            Backup::Restore { directory, number, databases } => {
-                self.restore(&directory, number, databases).await
+            Backup::Restore { directory, number, shards, databases } => {
+                self.restore(&directory, number, shards, databases).await
             }
             Backup::Abandon { .. } => self.abandon_restore().await,
             Backup::Verify(trial) => verify(&mut self.output, &trial).await,
@@ -96,6 +96,7 @@ impl Runner {
         &mut self,
         directory: &str,
         number: Option<u64>,
+        shards: Option<u32>,
         databases: Vec<String>,
     ) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
@@ -106,8 +107,27 @@ impl Runner {
         if let Some(number) = number {
             restore = restore.number(number);
         }
+        if let Some(shards) = shards {
+            restore = restore.shards(shards);
+        }
         let done = show(&mut self.output, "restored", progress, restore.into_future()).await?;
 
+        if let Some(skipped) = done.skipped_backup {
+            self.output.note(&format!(
+                "backup {skipped} was interrupted or has lost its manifest, so the older backup {} \
+                 was restored",
+                done.number
+            ));
+        }
+        for (name, shards) in &done.with_fewer_shards {
+            self.output.note(&format!(
+                "'{name}' has {}, and a new database would get {1}; to spread it, delete it and \
+                 restore it with shards={1}",
+                counted((*shards).into(), "shards"),
+                done.default_shards
+            ));
+        }
+        let fewer = done.with_fewer_shards.iter().map(|(name, _)| Json::text(name)).collect();
         for constraint in &done.constraints_left_out {
             self.output.note(&format!(
                 "{constraint} was not ready in the backup, and is not enforced; set it again"
@@ -146,6 +166,8 @@ impl Runner {
                 done.users_left_out.map_or(Json::Null, |reason| Json::text(reason.to_string())),
             ),
             ("constraints_left_out", Json::List(left_out)),
+            ("with_fewer_shards", Json::List(fewer)),
+            ("skipped_backup", done.skipped_backup.map_or(Json::Null, Json::from)),
             ("continues_lock_tokens", Json::Bool(done.continues_lock_tokens)),
             ("requires_users", Json::Bool(done.requires_users)),
             ("documents", done.documents.into()),

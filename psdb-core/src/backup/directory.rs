@@ -212,6 +212,11 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<
     }
 }
 
+/// The last backup that has written documents, whether it is complete or not.
+pub(crate) fn last_begun(disk: &dyn Disk, path: &Path) -> Option<u64> {
+    disk.list(path).ok()?.iter().filter_map(|name| Some(documents_of(name)?.0)).max()
+}
+
 /// The file that has a block.
 pub(crate) fn path_of(directory: &Path, block: &SavedBlock) -> PathBuf {
     directory.join(documents_name(block.backup, block.shard))

@@ -16,6 +16,7 @@ use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse,
 };
 use crate::sharding::RingSpec;
+use crate::sharding::default_shards;
 use crate::sorted::SortedMap;
 use crate::types::{
     Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
@@ -129,7 +130,7 @@ impl Core {
             });
         };
 
-        let count = requested.unwrap_or((settings.shards / 4).max(1));
+        let count = requested.unwrap_or(default_shards(settings.shards));
         if count == 0 || count > settings.shards {
             return Err(Error::InvalidRequest {
                 reason: format!(

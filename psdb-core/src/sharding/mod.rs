@@ -33,3 +33,8 @@ pub use bounded::bounded_capacity;
 pub use ring::document_ring;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use shard_map::{Move, Placement, ShardMap};
+
+/// How many shards a new database gets by default, in a cluster with `shards`.
+pub(crate) fn default_shards(shards: u32) -> u32 {
+    (shards / 4).max(1)
+}

@@ -137,10 +137,19 @@ class Client(Scope):
         return self._run(_native.Files(self._client).backup(directory))
 
     def restore(
-        self, directory: Path, *, databases: Iterable[str] = (), number: int | None = None
+        self,
+        directory: Path,
+        *,
+        databases: Iterable[str] = (),
+        number: int | None = None,
+        shards: int | None = None,
     ) -> RestoreReport:
-        """Restores some databases or all, from the backup with this number or the newest."""
-        return self._run(_native.Files(self._client).restore(directory, number, several(databases)))
+        """Restores some databases or all, from the backup with this number or the newest.
+
+        Each database gets `shards` shards, or as many as it had.
+        """
+        files = _native.Files(self._client)
+        return self._run(files.restore(directory, number, shards, several(databases)))
 
     def abandon_restore(self) -> list[str]:
         """Deletes the databases of a restore that was interrupted, and returns their names."""

@@ -246,6 +246,8 @@ class RestoreReport(TypedDict):
     users: int
     users_left_out: str | None
     constraints_left_out: list[str]
+    with_fewer_shards: list[str]
+    skipped_backup: int | None
     continues_lock_tokens: bool
     documents: int
     bytes: int

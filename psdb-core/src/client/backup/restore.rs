@@ -40,6 +40,7 @@ use crate::codec::EncodedDocument;
 use crate::env::{Disk, RealDisk};
 use crate::protocol::{Commit, DatabaseTotals, Definition, IndexDefinition, SavedUsers, WriteOp};
 use crate::query::id_of;
+use crate::sharding::default_shards;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
 
@@ -56,6 +57,7 @@ pub struct Restore {
     disk: Arc<dyn Disk>,
     number: Option<u64>,
     databases: Vec<String>,
+    shards: Option<u32>,
     report: Report,
     sets_expiry: bool,
 }
@@ -86,6 +88,14 @@ pub struct RestoreSummary {
     pub requires_users: bool,
     /// Always `true`: later fencing tokens exceed those of the backup's cluster.
     pub continues_lock_tokens: bool,
+    /// The databases that have kept fewer shards than a new one gets, each with its number. Empty
+    /// after [`Restore::shards`].
+    pub with_fewer_shards: Vec<(String, u32)>,
+    /// How many shards a new database gets in this cluster.
+    pub default_shards: u32,
+    /// The number of a later backup that was passed over, because it has no manifest: it was
+    /// interrupted, or that file is lost. `None` after [`Restore::number`].
+    pub skipped_backup: Option<u64>,
     /// How long it took.
     pub took: Duration,
 }
@@ -119,6 +129,7 @@ impl Client {
             disk: Arc::new(RealDisk::new()),
             number: None,
             databases: Vec::new(),
+            shards: None,
             report: Report::default(),
             sets_expiry: true,
         }
@@ -144,6 +155,13 @@ impl Restore {
     /// Restores only these databases, and no users.
     pub fn databases<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Restore {
         self.databases = names.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Spreads each database over this many shards, instead of as many as it had. A restore that
+    /// is continued keeps the shards of the databases that it has created.
+    pub fn shards(mut self, shards: u32) -> Restore {
+        self.shards = Some(shards);
         self
     }
 
@@ -174,12 +192,21 @@ impl Restore {
         let env = self.client.router.env();
         let begun = env.instant();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
-        let (saved, _held) = env.blocking(move || backup::hold(&*disk, &path, number)).await?;
+        let read = move || {
+            let held = backup::hold(&*disk, &path, number)?;
+            Ok::<_, Error>((held, backup::last_begun(&*disk, &path).filter(|_| number.is_none())))
+        };
+        let ((saved, _held), last_begun) = env.blocking(read).await?;
         let SavedBackup { manifest, is_partial, .. } = &saved;
 
         let databases = self.chosen(manifest)?;
         let names: Vec<String> = databases.iter().map(|database| database.name.clone()).collect();
         names.iter().try_for_each(|name| validate_database_name(name))?;
+        let existing = self.client.shards().await?.len() as u32;
+        if self.shards.is_some_and(|shards| shards == 0 || existing > 0 && shards > existing) {
+            let reason = format!("a database can have 1 to {existing} shards in this cluster");
+            return Err(Error::InvalidRequest { reason });
+        }
         let is_whole = self.databases.is_empty();
         let users = if is_whole { manifest.users.clone() } else { SavedUsers::default() };
         let requires_users = saved_users::will_be_required(&self.client, &users).await?;
@@ -207,7 +234,13 @@ impl Restore {
         let pending = databases.iter().flat_map(|database| {
             database.indexes.iter().filter_map(|it| it.pending_in(&database.name))
         });
+        let default_shards = default_shards(existing);
+        let fewer =
+            databases.iter().filter(|it| self.shards.is_none() && it.shards < default_shards);
         Ok(RestoreSummary {
+            with_fewer_shards: fewer.map(|it| (it.name.clone(), it.shards)).collect(),
+            default_shards,
+            skipped_backup: last_begun.filter(|begun| *begun > manifest.number),
             number: manifest.number,
             is_partial: *is_partial,
             databases: names,
@@ -339,7 +372,8 @@ impl Restore {
     async fn create(&self, saved: &SavedDatabase) -> Result<Option<DatabaseId>> {
         let indexes = IndexDefinition::all_ordinary(&saved.indexes);
         let existing = self.client.shards().await?.len() as u32;
-        let settings = (Some(saved.shards.min(existing).max(1)), saved.deny_full_scan);
+        let settings =
+            (Some(self.shards.unwrap_or(saved.shards).min(existing).max(1)), saved.deny_full_scan);
 
         match self.client.without_key().create_with(&saved.name, &indexes, settings).await {
             Ok(id) => Ok(Some(id)),
