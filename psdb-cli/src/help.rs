@@ -577,8 +577,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
          no users, and is partial.\n\n\
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
-         has to match every document of a database. A large backup needs in=SCRATCH, a new \
-         directory, which is deleted at the end.\n\n\
+         has to match every document of a database. A large backup is restored into a \
+         temporary directory, or into the new directory SCRATCH. Either is deleted at the end.\n\n\
          'prune' keeps the newest N backups and those that are not older than AGE, and removes the \
          others permanently. The newest backup always stays.\n\n  \
          backup /backups/films\n  backup prune /backups/films keep=7 older_than=30d\n\

@@ -12,12 +12,14 @@ use std::time::Duration;
 use super::Cluster;
 use crate::backup::{self, Manifest, SavedBackup};
 use crate::client::{Backup, BackupProgress, Restore};
-use crate::env::{Disk, Env, RealDisk};
+use crate::env::{Disk, Env, RealDisk, TemporaryDirectory};
 use crate::protocol::SkippedDocuments;
 use crate::types::{Error, Result, Timestamp};
 
-/// How many bytes of memory a trial restore needs for each byte of the documents, about.
-const MEMORY_PER_BYTE: u64 = 4;
+/// The largest backup that a trial restores into memory: that needs many times its bytes.
+const IN_MEMORY_BYTES: u64 = 4 << 20;
+/// The page cache of a trial restore into a directory.
+const CACHE_BYTES: u64 = 64 << 20;
 
 /// A backup that is about to be verified; await it.
 #[must_use = "a backup is verified when this is awaited"]
@@ -106,13 +108,13 @@ impl Cluster {
 
     /// Verifies the newest backup of a directory: reads every byte of it, restores it into a new
     /// database of this process, and compares counts and digests of the documents. None of them
-    /// expires there.
+    /// expires there. A backup of more than 4 MiB is restored into a temporary directory, unless
+    /// [`VerifyBackup::restore_in`] names one.
     ///
     /// # Errors
     ///
-    /// Awaiting it returns [`Error::Corrupt`] with the first damaged place, the errors of
-    /// [`crate::Client::restore_from`], and [`Error::InvalidRequest`] when the backup is too large
-    /// for the memory of this machine ([`VerifyBackup::restore_in`]).
+    /// Awaiting it returns [`Error::Corrupt`] with the first damaged place, and the errors of
+    /// [`crate::Client::restore_from`].
     pub fn verify_backup(directory: impl AsRef<Path>) -> VerifyBackup {
         VerifyBackup {
             directory: directory.as_ref().to_owned(),
@@ -141,8 +143,7 @@ impl VerifyBackup {
         self
     }
 
-    /// Restores into an embedded database in this new directory, instead of memory. The caller
-    /// deletes it afterwards.
+    /// Restores into an embedded database in this new directory. The caller deletes it afterwards.
     pub fn restore_in(mut self, scratch: impl AsRef<Path>) -> VerifyBackup {
         self.scratch = Some(scratch.as_ref().to_owned());
         self
@@ -179,33 +180,19 @@ impl VerifyBackup {
             Ok::<_, Error>((manifest, held))
         };
         let (manifest, _held) = env.blocking(read).await?;
-        self.check_memory(&env, &manifest)?;
 
-        let cluster = match &self.scratch {
-            Some(scratch) => Cluster::open(scratch).await?,
+        let needs_directory = self.scratch.is_none() && manifest.bytes() > IN_MEMORY_BYTES;
+        let temporary = needs_directory.then(|| TemporaryDirectory::create(&env)).transpose()?;
+        let directory =
+            self.scratch.as_deref().or(temporary.as_ref().map(TemporaryDirectory::path));
+        let cluster = match directory {
+            Some(directory) => Cluster::open_with_cache(env, directory, CACHE_BYTES).await?,
             None => Cluster::memory().await?,
         };
         let restored = self.restore(&cluster, &manifest).await;
         let closed = cluster.close().await;
         let verified = restored?;
         closed.map(|()| verified)
-    }
-
-    /// Returns an error if a restore into memory could use up the memory of this machine.
-    fn check_memory(&self, env: &Env, manifest: &Manifest) -> Result<()> {
-        let needed = manifest.bytes().saturating_mul(MEMORY_PER_BYTE);
-        match env.memory_bytes() {
-            Some(memory) if self.scratch.is_none() && needed > memory => {
-                Err(Error::InvalidRequest {
-                    reason: format!(
-                        "the backup has {} MiB of documents, too much for a restore in the memory \
-                         of this machine; name a new directory for it",
-                        manifest.bytes() >> 20
-                    ),
-                })
-            }
-            _ => Ok(()),
-        }
     }
 
     async fn restore(&mut self, cluster: &Cluster, manifest: &Manifest) -> Result<VerifiedBackup> {

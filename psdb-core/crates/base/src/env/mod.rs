@@ -85,7 +85,7 @@ use futures_util::future::BoxFuture;
 pub use cores::Cores;
 pub use instant::Elapsed;
 pub use scratch::SpillLimits;
-pub use scratch::TemporaryFile;
+pub use scratch::{TemporaryDirectory, TemporaryFile};
 pub use sim_disk::{Fault, SimDisk};
 pub use task::{Task, TaskError};
 pub use wait::{Wait, each};

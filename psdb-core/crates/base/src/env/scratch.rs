@@ -1,4 +1,4 @@
-//! Temporary files, for sorts and groups that outgrow their memory.
+//! Temporary files, for sorts and groups that outgrow their memory, and temporary directories.
 //!
 //! A file loses its name before anything is written to it. So the system deletes it when it is
 //! closed, also after a crash.
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::{Env, File, OpenMode};
+use super::{Disk as _, Env, File, OpenMode, RealDisk};
 use crate::types::{Error, Result};
 
 /// How much memory and disk the sorts and groups of queries may use.
@@ -52,6 +52,37 @@ pub struct TemporaryFile {
     directory: PathBuf,
     file: Arc<dyn File>,
     len: AtomicU64,
+}
+
+/// A new directory among the temporary files of the system. Dropping this removes it.
+#[doc(hidden)]
+pub struct TemporaryDirectory(PathBuf);
+
+impl TemporaryDirectory {
+    /// Creates one on the real disk, for this user only.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`].
+    pub fn create(env: &Env) -> Result<TemporaryDirectory> {
+        let path = std::env::temp_dir().join(format!("psdb-trial-{:016x}", env.random_u64()));
+        let created = RealDisk::new().create_dir_all(&path);
+        let reason = |error| format!("could not create {}: {error}", path.display());
+        created.map_err(|error| Error::Storage { reason: reason(error) })?;
+        Ok(TemporaryDirectory(path))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for TemporaryDirectory {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+            tracing::warn!(%error, path = %self.0.display(), "could not remove a directory");
+        }
+    }
 }
 
 impl SharedLimits {
