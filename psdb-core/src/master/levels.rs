@@ -1,4 +1,5 @@
 //! Makes a request to the masters wait for the feature that it needs, and finishes a held upgrade.
+//! Keeps out new workers that lack the level of the cluster.
 //!
 //! A hold is a setting of a master and no part of the metadata, which the earlier release must be
 //! able to open. Its end needs no record either: once the group is raised, a hold has no effect.
@@ -10,14 +11,37 @@ use std::time::Duration;
 
 use super::Core;
 use super::service::Answer;
-use crate::protocol::{MasterRequest, MasterResponse};
-use crate::raft::{NEWEST_LEVEL, Obstacle};
+use crate::protocol::{Heartbeat, MasterRequest, MasterResponse};
+use crate::raft::{BASE_LEVEL, NEWEST_LEVEL, Obstacle};
 use crate::types::{Error, Feature, Outcome};
 
+/// How long a new worker may take to tell its release. Its heartbeat waits meanwhile.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why a feature waits although all nodes may have it.
 const HELD: &str = "the upgrade is held; 'upgrade finish' ends that";
 
 impl Core {
+    /// Refuses a new worker that cannot read the entries of this cluster. One that does not answer
+    /// is not refused: `status` reports it when it has joined.
+    pub(super) async fn check_release(&self, worker: &Heartbeat) -> Result<(), Error> {
+        // The nodes of one process have one release.
+        if self.group.level() <= BASE_LEVEL || self.transport.is_within_process() {
+            return Ok(());
+        }
+        let asked = self.ask_node(&worker.address, &MasterRequest::GetRelease);
+        match self.env.timeout(RELEASE_TIMEOUT, asked).await {
+            Ok(Some(Ok(MasterResponse::Release(release)))) if release.is_older() => {
+                let reason = format!(
+                    "it has release {}, and the upgrade of this cluster is finished; start it with \
+                     the release of the masters",
+                    release.release
+                );
+                Err(Error::NotReady { what: format!("adding worker '{}'", worker.name), reason })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Waits until the masters' group has `feature`, for a request that may take `timeout`.
     ///
     /// # Errors

@@ -259,6 +259,9 @@ impl Core {
                 && worker.start == heartbeat.start
                 && worker.traits == heartbeat.traits
         });
+        if known.is_none() {
+            Box::pin(self.check_release(&heartbeat)).await?;
+        }
         if !is_registered {
             let command = Command::RegisterWorker(registration(&heartbeat));
             self.propose(&command, timeout).await?;
