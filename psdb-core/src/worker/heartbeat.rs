@@ -22,6 +22,7 @@ use std::time::Duration;
 use super::Core;
 use super::expiry::ExpiryTasks;
 use super::replicas::Replicas;
+use crate::env::Instant;
 use crate::protocol::{
     Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck, Recovery,
     ShardLoad,
@@ -45,18 +46,23 @@ const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
 /// How long one heartbeat may take, with the search for the leading master.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How often a worker warns that no master answers.
+const SILENCE_WARNING: Duration = Duration::from_secs(15);
+
 struct Heartbeats {
     core: Arc<Core>,
     masters: LeaderCaller,
     /// The masters of the last answer, then the configured ones.
     addresses: Vec<Address>,
+    /// When a master has answered last, or its silence was logged.
+    quiet_since: Instant,
 }
 
 impl Heartbeats {
     fn new(core: Arc<Core>) -> Heartbeats {
         let masters = LeaderCaller::new(core.env.clone(), core.transport.clone());
         let addresses = core.options.masters.clone();
-        Heartbeats { core, masters, addresses }
+        Heartbeats { quiet_since: core.env.instant(), core, masters, addresses }
     }
 
     /// Runs until the worker stops. A stop interrupts requests and pauses. It does not interrupt
@@ -157,7 +163,8 @@ impl Heartbeats {
 
     /// Stores the cluster id and the masters of an answer, and returns its map if it has one.
     async fn join(&mut self, reply: HeartbeatReply) -> Result<Option<ShardMap>> {
-        *self.core.heard.lock() = Some(self.core.env.instant());
+        self.quiet_since = self.core.env.instant();
+        *self.core.heard.lock() = Some(self.quiet_since);
         self.core.directory.join(reply.cluster).await?;
         self.learn_masters(reply.masters);
 
@@ -195,11 +202,17 @@ impl Heartbeats {
     }
 
     /// Handles a heartbeat that failed. A refusal is logged once as an error, because an operator
-    /// must act. A missing answer is normal.
-    async fn handle_error(&self, error: Error) {
+    /// must act. A missing answer is normal for a while.
+    async fn handle_error(&mut self, error: Error) {
         let worker = &self.core.options.name;
         if error.is_retryable() {
-            tracing::debug!(%worker, %error, "no master took the heartbeat");
+            let now = self.core.env.instant();
+            if now.elapsed_since(self.quiet_since) < SILENCE_WARNING {
+                tracing::debug!(%worker, %error, "no master took the heartbeat");
+            } else {
+                self.quiet_since = now;
+                tracing::warn!(%worker, %error, "this worker waits for the masters");
+            }
             return;
         }
         if self.core.refusal.borrow().as_ref() == Some(&error) {
