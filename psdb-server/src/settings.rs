@@ -97,6 +97,8 @@ pub(crate) struct NodeSettings {
     pub(crate) print: Option<String>,
     /// One warning for each setting that has no effect on this role.
     pub(crate) warnings: Vec<String>,
+    /// `--shards` and `--replicas`, if they were given. Only a new cluster follows them.
+    pub(crate) given_layout: [Option<u32>; 2],
 }
 
 impl NodeSettings {
@@ -112,6 +114,7 @@ impl NodeSettings {
         let file = config.as_deref().map(read_file).transpose()?.unwrap_or_default();
         let values = values.over(file);
         let warnings = of_other_roles(kind, &values);
+        let given_layout = [values.shards, values.replicas];
         let values = with_defaults(kind, values);
         let print = print_config.then(|| to_toml(&values)).transpose()?;
 
@@ -122,6 +125,7 @@ impl NodeSettings {
         };
         settings.print = print;
         settings.warnings = warnings;
+        settings.given_layout = given_layout;
         Ok(settings)
     }
 }
@@ -326,6 +330,7 @@ fn node(role: ProcessRole, values: Values) -> Result<NodeSettings, ExitError> {
         log_format: values.log_format.unwrap_or_default(),
         print: None,
         warnings: Vec::new(),
+        given_layout: [None; 2],
     };
 
     let advertise = settings.advertise.as_deref();
@@ -433,6 +438,7 @@ fn dev(values: Values) -> Result<NodeSettings, ExitError> {
         log_format: values.log_format.unwrap_or_default(),
         print: None,
         warnings: Vec::new(),
+        given_layout: [None; 2],
     })
 }
 

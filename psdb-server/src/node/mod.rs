@@ -20,6 +20,7 @@
 
 mod cluster_check;
 mod departure;
+mod layout;
 mod local;
 mod loopback;
 mod membership;
@@ -93,6 +94,7 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
     });
     if node.handler.master.is_some() {
         tokio::spawn(apply_password_reset(node.directory.clone(), node.client.clone()));
+        tokio::spawn(layout::warn_if_ignored(node.handler.clone(), settings.given_layout));
     }
     if let Some(first_user) = first_user {
         tokio::spawn(first_user.create(access.clone(), node.client.clone()));
