@@ -6,6 +6,7 @@
 //! - `segments`: new segments, removed segments, and a crash during either.
 //! - `crash`: power loss at every sync and at every other operation, compared with a model.
 //! - `damage`: flipped bytes, missing segments, forged batches.
+//! - `repair`: what a damaged log still has, and how it becomes whole.
 //! - `failure`: I/O errors at every operation poison the log and lose nothing.
 //! - `reading`: entries are read while the log is being written.
 //! - `golden`: scripts that show what recovery does.
@@ -20,6 +21,7 @@ mod golden;
 mod group_commit;
 mod model;
 mod reading;
+mod repair;
 mod segments;
 
 use std::collections::BTreeMap;
