@@ -219,6 +219,48 @@ async fn if_all_replicas_are_damaged_they_serve_what_they_can_and_say_so() {
     assert!(cluster.repairs().await.values().all(|figures| figures.repaired == 0));
 }
 
+/// Each page is whole twice. The scrub finds the damage first, or writes do, or a start does.
+#[tokio::test(start_paused = true)]
+async fn replicas_with_different_bad_pages_rebuild_each_other() {
+    for finder in ["scrub", "writes", "start"] {
+        let pause = if finder == "scrub" { Duration::from_secs(1) } else { NEVER };
+        let (cluster, notes) = filled(12, pause).await;
+        let ids = ["0300", "0700", "1100"];
+        if finder == "start" {
+            // The log has these writes, and the page files do not.
+            let all = ids.map(|id| json!({"_id": format!("{id}-next")}));
+            notes.insert_all(all).await.expect("inserts");
+            cluster.settle(TIMEOUT).await.expect("settles");
+            cluster.crash_all().await;
+        }
+        for (node, id) in WORKERS.into_iter().zip(ids) {
+            damage(&cluster, node, &format!("mark-{id}-")).await;
+        }
+        if finder == "start" {
+            restart_everything(&cluster).await;
+        }
+        if finder == "scrub" {
+            until_repaired(&cluster, "worker-1").await;
+        }
+
+        let filter = "lambda d: d['_id'] in ['0300', '0700', '1100']";
+        let update = |id: &'static str| {
+            let notes = notes.clone();
+            async move { notes.update_one(&id.into(), &json!({"n": 1})).await }
+        };
+        for updated in futures_util::future::join_all(ids.map(update)).await {
+            updated.expect(finder);
+        }
+        for node in WORKERS {
+            until_repaired(&cluster, node).await;
+        }
+        let found = notes.find(filter).await.expect("finds");
+        let found: Vec<Document> = found.try_collect().await.expect("reads");
+        assert!(found.len() == 3 && found.iter().all(|it| it.version() == 2), "{found:?}");
+        check_trees(&cluster).await.expect(finder);
+    }
+}
+
 /// The page file of a cluster with the same seed has the right label, and other documents.
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_differs_from_the_majority_is_rebuilt() {
