@@ -14,6 +14,7 @@ mod clocks;
 mod computed_changes;
 mod conditions;
 mod damage;
+mod damaged_logs;
 mod databases;
 mod disk_full;
 mod document_limits;
