@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use psdb_core::client::{ClusterStatus, Problem};
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
+use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
 use psdb_core::protocol::{ProblemKind, WorkerStatus};
 use psdb_core::raft::RaftConfig;
 use psdb_core::{Cluster, LogIndex, ShardId};
@@ -108,6 +108,83 @@ async fn shards_without_a_majority_have_no_leader() {
     cluster.restart("worker-1").await.expect("restarts");
     cluster.restart("worker-2").await.expect("restarts");
     eventually(&cluster, "health", || is_healthy(&cluster)).await;
+}
+
+/// A replica lacks few entries, but many bytes. The cluster is healthy when it has them.
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_not_healthy_while_a_replica_catches_up() {
+    for keep_entries in [1, 1_000] {
+        let raft = RaftConfig { snapshot_after: 5, keep_entries, ..RaftConfig::default() };
+        let cluster = three_and_three(85).shards(1).raft(raft).start().await.expect("starts");
+        let notes = cluster.client().create_database("notes").await.expect("creates");
+        cluster.crash("worker-1").await.expect("crashes");
+        for _ in 0..20 {
+            notes.insert_one(&json!({"text": "x".repeat(50_000)})).await.expect("inserts");
+        }
+        let statuses = cluster.shard_status(ShardId(0)).await;
+        let written = statuses.values().map(|status| status.applied).max().expect("two run");
+
+        cluster.limit_bandwidth(100_000);
+        cluster.restart("worker-1").await.expect("starts");
+        let behind = Problem::Behind { node: "worker-1".into(), shards: vec![ShardId(0)] };
+        let problems = status(&cluster).await.problems;
+        assert!(problems.contains(&behind), "{problems:?}");
+        eventually(&cluster, "health", || is_healthy(&cluster)).await;
+        assert!(cluster.shard_status(ShardId(0)).await["worker-1"].last_log >= written);
+    }
+}
+
+/// Both followers reach their leader. Without it they could not elect another one.
+#[tokio::test(start_paused = true)]
+async fn followers_that_do_not_reach_each_other_are_named() {
+    let cluster = three_and_three(86).shards(1).start().await.expect("starts");
+    let leader = status(&cluster).await.shards[0].leader.clone().expect("one leads");
+    let workers = ["worker-1", "worker-2", "worker-3"].into_iter();
+    let followers: Vec<&str> = workers.filter(|name| *name != leader.as_str()).collect();
+    cluster.partition(&followers[..1], &followers[1..]);
+
+    let cut = |from: usize| Problem::Unreachable {
+        node: followers[from].into(),
+        others: vec![followers[1 - from].into()],
+    };
+    assert_eq!(status(&cluster).await.problems, [cut(0), cut(1)]);
+}
+
+/// No write has shown that the disk fails, or hangs.
+#[tokio::test(start_paused = true)]
+async fn an_idle_node_with_a_failed_disk_is_not_healthy() {
+    for node in ["master-2", "worker-2"] {
+        let cluster = three_and_three(87).start().await.expect("starts");
+        let disk = cluster.fail_disk(node).await.expect("exists");
+        disk.set_latency(Duration::from_secs(5));
+        let problems = status(&cluster).await.problems;
+        assert!(problems.iter().any(|it| it.kind() == ProblemKind::Storage), "{problems:?}");
+        disk.set_latency(Duration::ZERO);
+        eventually(&cluster, "health", || is_healthy(&cluster)).await;
+
+        disk.fail_at(1, Fault::SyncError);
+        assert!(!is_healthy(&cluster).await);
+        assert!(cluster.failure(node).await.expect("exists").is_some(), "its leads are free");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_keeps_the_timeout_of_its_client() {
+    let cluster = three_and_three(88).start().await.expect("starts");
+    cluster.pause("worker-1").await.expect("pauses");
+    for timeout in [200, 1_000, 3_000].map(Duration::from_millis) {
+        let began = cluster.env().instant();
+        let found = cluster.client().with_timeout(timeout).status().await.expect("answers");
+        let taken = cluster.env().instant().elapsed_since(began);
+        assert!(!found.is_healthy() && taken <= timeout, "{taken:?} of {timeout:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_workers_with_one_replica_are_healthy_and_get_advice() {
+    let cluster = three_and_three(89).replicas(1).start().await.expect("starts");
+    let found = status(&cluster).await;
+    assert_eq!((found.problems, found.warnings), (vec![], vec![Problem::OneReplica]));
 }
 
 /// Damages both superblocks of the page file of a shard's replica.
