@@ -82,6 +82,40 @@ async fn insert_large(cluster: &Cluster) {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_restore_chooses_the_shards_or_says_that_there_are_few() {
+    let (embedded, disk) = (small().await, SimDisk::new());
+    backup(&embedded, &disk).await.expect("saves");
+    let cluster = three_and_three(899).shards(16).start().await.expect("starts");
+    let client = cluster.client();
+    for shards in [0, 17] {
+        let refused = restore(&cluster, &disk).shards(shards).await.expect_err("impossible");
+        assert!(refused.to_string().contains("1 to 16 shards"), "{refused}");
+    }
+
+    let kept = restore(&cluster, &disk).await.expect("restores");
+    assert_eq!((kept.with_fewer_shards, kept.default_shards), (vec![("notes".into(), 1)], 4));
+    client.delete_database("notes").await.expect("deletes");
+
+    let spread = restore(&cluster, &disk).shards(8).await.expect("restores");
+    assert_eq!((spread.with_fewer_shards, spread.skipped_backup), (vec![], None));
+    assert_eq!(client.get_database("notes").await.expect("exists").shards.len(), 8);
+    assert_eq!(content(&cluster).await, content(&embedded).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_says_that_the_newest_manifest_is_lost() {
+    let (cluster, disk) = (small().await, SimDisk::new());
+    backup(&cluster, &disk).await.expect("saves");
+    cluster.client().database("notes").insert_one(&json!({})).await.expect("inserts");
+    backup(&cluster, &disk).await.expect("saves");
+    disk.remove(&Path::new(DIRECTORY).join("backup-000002.psdb")).expect("removes");
+
+    let empty = Cluster::memory().await.expect("opens");
+    let restored = restore(&empty, &disk).await.expect("restores");
+    assert_eq!((restored.number, restored.skipped_backup), (1, Some(2)));
+}
+
 /// A backup that is written while clients write can be restored into clusters of other sizes, and
 /// into an embedded database. All have the same documents, indexes and settings.
 #[tokio::test(start_paused = true)]
