@@ -1,5 +1,5 @@
-//! Damaged pages: bytes flip in the page files of one master and one worker, so on a minority of
-//! each group. The other parts check the answers. At the end all page files must be whole.
+//! Damaged files: bytes flip in the page files or the logs of one master and one worker, so on a
+//! minority of each group. The other parts check the answers. At the end all must be whole.
 //!
 //! If `PSDB_FLIP_LOG` names a file, each seed with flips appends a line to it: the number of flips,
 //! and the number of repairs that were seen. One repair can remove several flips, and a flip in a
@@ -7,13 +7,18 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use psdb_core::World;
 use psdb_core::env::{Disk, OpenMode, SimDisk, Task};
 use psdb_core::storage::{PageCache, Store};
 
 use crate::{Setting, eventually};
+
+/// After so many batches, the log of a new node has the members of a group.
+const FOUNDING_BATCHES: usize = 6;
 
 /// Flips bytes until the clients stop. Returns the number of flips, and the repairs by node.
 pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
@@ -21,6 +26,7 @@ pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
     setting.world.clone().spawn(async move {
         let draw = |count: usize| setting.world.random_below(count as u64) as usize;
         let victims = ["master", "worker"].map(|role| format!("{role}-{}", 1 + draw(3)));
+        let is_in_logs = draw(3) == 0;
         let (mut flips, mut repairs) = (0, Repairs::default());
         while !setting.is_over() {
             setting.pause(600).await;
@@ -30,7 +36,11 @@ pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
             let files = page_files(&disk, node);
             // A planned fault is meant for the node.
             if !files.is_empty() && !disk.has_planned_faults() {
-                flips += u64::from(flip(&disk, &files[draw(files.len())], draw).is_ok());
+                flips += u64::from(if is_in_logs {
+                    flip_log(&setting.world, &disk, node)
+                } else {
+                    flip(&disk, &files[draw(files.len())], None, draw).is_ok()
+                });
             }
         }
         (flips, repairs)
@@ -87,9 +97,50 @@ fn page_files(disk: &SimDisk, node: &str) -> Vec<PathBuf> {
     files.filter(|path| path.extension().is_some_and(|ending| ending == "psdb")).collect()
 }
 
-fn flip(disk: &SimDisk, path: &Path, draw: impl Fn(usize) -> usize) -> std::io::Result<()> {
+/// Flips a bit in the log of a node, and returns whether there was a place for it.
+///
+/// The last two batches are spared: damage in the last durable one looks like a torn write. So is
+/// the beginning of a node without a page file, which alone says that it has peers.
+pub(crate) fn flip_log(world: &World, disk: &SimDisk, node: &str) -> bool {
+    let draw = |count: usize| world.random_below(count as u64) as usize;
+    let wal = Path::new("/psdb").join(node).join("wal");
+    let segments = disk.list(&wal).unwrap_or_default().into_iter().map(|name| wal.join(name));
+    let mut segments: Vec<_> =
+        segments.filter(|path| path.extension().is_some_and(|ending| ending == "log")).collect();
+    segments.sort();
+    let Some(path) = segments.get(draw(segments.len().max(1))) else { return false };
+
+    let starts = batch_starts(disk, path).unwrap_or_default();
+    let is_young = *path == segments[0] && page_files(disk, node).is_empty();
+    let from = if is_young { starts.get(FOUNDING_BATCHES).copied() } else { Some(0) };
+    let bytes = from.zip(starts.iter().nth_back(1)).map(|(from, to)| from..*to);
+    let bytes = bytes.filter(|bytes| !bytes.is_empty());
+    bytes.is_some_and(|bytes| flip(disk, path, Some(bytes), draw).is_ok())
+}
+
+/// The offsets of the batches of a segment, by `docs/format.md`.
+fn batch_starts(disk: &SimDisk, path: &Path) -> std::io::Result<Vec<usize>> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    let (mut starts, mut at) = (Vec::new(), 44);
+    while let Some(header) = bytes.get(at..at + 8).filter(|header| header[..4] == bytes[44..48]) {
+        starts.push(at);
+        at += 24 + u32::from_le_bytes([header[4], header[5], header[6], header[7]]) as usize;
+    }
+    Ok(starts)
+}
+
+/// Flips a bit among `bytes` of a file, or anywhere in it.
+fn flip(
+    disk: &SimDisk,
+    path: &Path,
+    bytes: Option<Range<usize>>,
+    draw: impl Fn(usize) -> usize,
+) -> std::io::Result<()> {
     let file = disk.open(path, OpenMode::Write)?;
-    let offset = draw(file.len()?.max(1) as usize) as u64;
+    let bytes = bytes.unwrap_or(0..file.len()?.max(1) as usize);
+    let offset = (bytes.start + draw(bytes.len())) as u64;
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset)?;
     file.write_at(&[byte[0] ^ (1 << draw(8))], offset)

@@ -11,6 +11,7 @@ use psdb_core::testing::simulation::{Report, SeedRun, each_seed};
 use psdb_core::world::FaultClass;
 
 use crate::feed::feed_workload;
+use crate::health::health_workload;
 use crate::mixed_workload;
 use crate::transactions::transaction_workload;
 
@@ -60,6 +61,7 @@ async fn workload(world: World) {
         Ok("mixed") | Err(_) => Box::pin(mixed_workload(world)).await,
         Ok("transactions") => Box::pin(transaction_workload(world)).await,
         Ok("feed") => Box::pin(feed_workload(world)).await,
+        Ok("health") => Box::pin(health_workload(world)).await,
         Ok(other) => panic!("there is no workload '{other}'"),
     }
 }

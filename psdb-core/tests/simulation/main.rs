@@ -15,13 +15,13 @@
 //! | `holders` | a lock has one holder at a time, and its tokens grow, also with withdrawals and skips |
 //! | `catalog` | databases exist from their creation to their deletion |
 //! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
-//! | `flips` | all of that with damaged pages on a minority, and all replicas become whole |
+//! | `flips` | all of that with damaged pages and logs on a minority, and all replicas become whole |
 //! | `terms` | a master remembers its votes |
 //!
-//! `transactions` is a simulation of its own kind, for transactions and constraints, and `feed` is
-//! one for the change feed.
+//! `transactions` is a simulation of its own kind, for transactions and constraints, `feed` is one
+//! for the change feed, and `health` one for `status`.
 //!
-//! `scripts/simulate` runs many seeds of all three, and goes on after a break.
+//! `scripts/simulate` runs many seeds of all four, and goes on after a break.
 
 mod activity;
 mod catalog;
@@ -30,6 +30,7 @@ mod counter;
 mod documents;
 mod feed;
 mod flips;
+mod health;
 mod holders;
 mod ledgers;
 mod long_run;
