@@ -656,13 +656,22 @@ impl Parts {
 
     fn failed(&self) -> BoxFuture<'_, Error> {
         Box::pin(async move {
+            // The engine of an idle group would not notice it, and keep its lead. An only replica
+            // has no successor, so it answers reads until the next write.
+            let log_failed = async {
+                let error = self.wal.failed().await;
+                let members = self.raft.metrics().borrow().membership_config.nodes().count();
+                if members == 1 {
+                    std::future::pending::<()>().await;
+                }
+                error
+            };
             let end = tokio::select! {
                 biased;
                 () = self.applier.panicked() => EngineEnd::WithoutError,
                 end = EngineEnd::of(&self.raft) => end,
                 error = self.applier.failed() => EngineEnd::Storage(error.to_string()),
-                // The engine of an idle group would not notice it.
-                error = self.wal.failed() => EngineEnd::Storage(error.to_string()),
+                error = log_failed => EngineEnd::Storage(error.to_string()),
                 refusal = self.probation.refused() => return refusal,
             };
             if self.is_stopping.load(Ordering::Acquire) {

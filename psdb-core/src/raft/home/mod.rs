@@ -59,6 +59,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use tokio::sync::watch;
 
 use crate::codec::frame;
@@ -407,12 +408,13 @@ impl LogHome {
     }
 
     /// Tests that the log can be written and synced within `timeout`, and returns the problem if
-    /// not. After a failed write the replicas of this node stop.
+    /// not. After a failed write the replicas that have peers stop.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn check_storage(&self, timeout: Duration) -> Option<Finding> {
         let cause = match self.env.timeout(timeout, self.wal.probe()).await {
             Ok(Ok(())) => return None,
-            Ok(Err(error)) => error.to_string(),
+            // The first error has the cause.
+            Ok(Err(error)) => self.wal.failed().now_or_never().unwrap_or(error).to_string(),
             Err(_elapsed) => format!("a sync takes more than {} ms", timeout.as_millis()),
         };
         Some(Symptom::Storage.finding(format!("({cause})")))
