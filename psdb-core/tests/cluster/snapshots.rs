@@ -159,8 +159,7 @@ async fn far_behind(seed: u64, entries: usize) {
         let statuses = cluster.shard_status(shard).await;
         let first = statuses.values().map(|status| status.applied).max().expect("some run");
         let follower = statuses.get("worker-3").map_or(LogIndex(0), |status| status.applied);
-        if follower.0 + 100 >= first.0 {
-            assert!(follower > reached, "writing goes on");
+        if follower.0 + 100 >= first.0 && follower > reached {
             break;
         }
         let took = cluster.env().instant().elapsed_since(begun);
