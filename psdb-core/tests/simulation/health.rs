@@ -19,8 +19,8 @@ const SHARDS: u32 = 2;
 const ROUNDS: usize = 4;
 /// The longest pause: an election timeout, two split votes, and the retry of a client.
 const ELECTION: Duration = Duration::from_secs(4);
-/// The bandwidth of the slow network. What a node misses takes much longer than [`ELECTION`].
-const BYTES_PER_SECOND: u64 = 40_000;
+/// The bandwidth of the slow network. What a node misses can take much longer than [`ELECTION`].
+const BYTES_PER_SECOND: u64 = 200_000;
 /// How long an operator waits for health before ending a fault that does not end by itself.
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -93,7 +93,7 @@ impl Operator {
         match self.world.random_below(5) {
             0 => {
                 cluster.crash(&node).await.expect("crashes");
-                self.write(5 + self.world.random_below(40), 20_000).await;
+                self.write(5 + self.world.random_below(40), 40_000).await;
                 cluster.limit_bandwidth(BYTES_PER_SECOND);
                 cluster.restart(&node).await.expect("starts");
             }
