@@ -63,7 +63,11 @@ impl Wal {
     /// As for [`Wal::submit`].
     pub async fn evacuate(&self, damaged: &DamagedSegment) -> Result<bool, StorageError> {
         let shared = &self.handle.shared;
-        shared.evacuated.fetch_max(damaged.number, Ordering::Relaxed);
+        if shared.evacuated.load(Ordering::Relaxed) < damaged.number {
+            // If the whole log was removed or replaced, the files there are not ours to remove.
+            self.probe().await?;
+            shared.evacuated.store(damaged.number, Ordering::Relaxed);
+        }
         // The writer maintains the files after each batch, even an empty one.
         self.write(Vec::new()).await?;
         Ok(shared.streams.lock().oldest() > damaged.number)
