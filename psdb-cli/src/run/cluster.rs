@@ -145,11 +145,12 @@ impl Runner {
                 Err(error) if error.is_unavailable() => vec!["no master leads".to_owned()],
                 _ => break (nodes, summary),
             };
-            if wait.is_none_or(|limit| begun.elapsed() >= limit) {
-                break (nodes, summary);
-            }
+            let Some(limit) = wait else { break (nodes, summary) };
             for new in obstacles.iter().filter(|obstacle| !awaited.contains(*obstacle)) {
                 self.output.note(&format!("waiting: {new}"));
+            }
+            if begun.elapsed() >= limit {
+                break (nodes, summary);
             }
             awaited = obstacles;
             tokio::time::sleep(WAIT_INTERVAL).await;

@@ -172,6 +172,6 @@ fn status_waits_for_health_until_its_limit() {
     let ran = run(&["dev"], "kill worker-1\nstatus --wait 1s\n");
     assert!(ran.code == 8 && ran.err.contains("waiting: worker 'worker-1'"), "{ran:?}");
 
-    let ran = run(&["dev"], "kill worker-1\nrestart worker-1\nstatus --wait\n");
+    let ran = run(&["-o", "simple", "dev"], "kill worker-1\nrestart worker-1\nstatus --wait\n");
     assert!(ran.code == 0 && ran.out.lines().any(|line| line == "healthy"), "{ran:?}");
 }
