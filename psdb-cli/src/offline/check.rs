@@ -137,14 +137,14 @@ impl Report {
         }
     }
 
-    /// Writes a damaged log anew, and reports what that has lost.
+    /// Rewrites a damaged log, and reports what that has lost.
     fn mend_log(&mut self, offline: &Offline, directory: &Path) {
         let (text, list) = match offline.mend_log(&after_lost_log()) {
-            Ok(lost) if lost.is_empty() => ("the log was written anew".into(), &mut self.repaired),
+            Ok(lost) if lost.is_empty() => ("the log was rewritten".into(), &mut self.repaired),
             Ok(lost) => {
                 let files: Vec<_> = lost.iter().map(|group| format!("g{}.psdb", group.0)).collect();
                 let text = format!(
-                    "the log was written anew; what was written to {} from the damage on is lost, \
+                    "the log was rewritten; what was written to {} from the damage on is lost, \
                      unless a checkpoint has it",
                     files.join(", ")
                 );

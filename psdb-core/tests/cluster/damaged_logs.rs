@@ -141,7 +141,7 @@ async fn a_replica_that_has_lost_an_acknowledged_entry_does_not_vote() {
         cluster.crash("worker-2").await.expect("crashes");
         damage_node(&cluster, "worker-2", "mark-10-", extent).await;
         cluster.restart("worker-3").await.expect("starts");
-        // The second start finds a log that was written anew.
+        // The second start finds a log that was rewritten.
         for _ in 0..2 {
             cluster.crash("worker-2").await.expect("crashes");
             cluster.restart("worker-2").await.expect("starts");

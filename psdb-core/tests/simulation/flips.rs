@@ -17,7 +17,7 @@ use psdb_core::storage::{PageCache, Store};
 
 use crate::{Setting, eventually};
 
-/// After so many batches, the log of a new node has the members of a group.
+/// After this number of batches, the log of a new node has the members of a group.
 const FOUNDING_BATCHES: usize = 6;
 
 /// Flips bytes until the clients stop. Returns the number of flips, and the repairs by node.

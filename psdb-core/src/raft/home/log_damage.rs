@@ -164,7 +164,7 @@ pub(super) fn replace_if_safe(
             Err(Error::Corrupt { path, offset, reason })
         }
         error => {
-            tracing::error!(%error, "the log is damaged, and is written anew");
+            tracing::error!(%error, "the log is damaged, and is being rewritten");
             salvage.replace_log(env, dir)
         }
     }

@@ -205,7 +205,7 @@ impl Offline {
         Ok(Wal::make(&self.env, &self.dir.join("wal"), &streams)?)
     }
 
-    /// Writes a damaged log anew. A group with one replica loses its writes from the first damage
+    /// Rewrites a damaged log. A group with one replica loses its writes from the first damage
     /// that no checkpoint covers. Other groups get them from their peers when the node runs.
     ///
     /// Returns the groups that may have lost writes. If there are any, each command of `first`

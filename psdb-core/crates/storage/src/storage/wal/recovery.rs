@@ -52,7 +52,7 @@ use crate::types::{PlantedBug, is_planted};
 
 /// The size of the batches of a log that is made at once.
 const MADE_BATCH_BYTES: usize = 1 << 20;
-/// The most lost entries of a stream that are listed. No stream keeps so many.
+/// The most lost entries of a stream that are listed. A real stream has far fewer.
 const MAX_LOST_ENTRIES: u64 = 1 << 24;
 
 /// A log that is ready to be written to.
