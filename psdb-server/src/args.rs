@@ -36,7 +36,7 @@ pub(crate) enum RoleArguments {
     Renew(RenewArguments),
     /// Makes a CA, and certificates of nodes and clients.
     Certs(CertsArguments),
-    /// Makes a stopped master the only one, after most masters were lost permanently.
+    /// Continues from a stopped master or worker, after most of the others were lost permanently.
     Recover(RecoverArguments),
     /// Gives a user a new password, through the directory of a stopped master.
     ResetPassword(ResetArguments),

@@ -1,8 +1,9 @@
-//! `recover` and `reset-password`: the ways back that need the directory of a stopped master.
+//! `recover` and `reset-password`: the ways back that need the directory of a stopped node.
 //!
 //! Each prints what it will do and what may be lost, and acts only after a confirmation.
 //!
-//! **See also:** `psdb::master::StoppedMaster`, which changes the directory.
+//! **See also:** `psdb::master::StoppedMaster` and `psdb::worker::StoppedWorker`, which change the
+//! directory.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use psdb::access::hash_password;
 use psdb::env::Env;
 use psdb::master::{PasswordReset, StoppedMaster};
 use psdb::protocol::Need;
+use psdb::worker::StoppedWorker;
 
 use crate::exit::ExitError;
 use crate::init;
@@ -21,9 +23,12 @@ const NAMES_SHOWN: usize = 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArguments {
-    /// The data directory of the surviving master.
+    /// The data directory of the surviving master or worker.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// For a worker: the names of the workers that are lost permanently.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "after")]
+    lost: Vec<String>,
     /// Replaces recovery N, whose masters are lost too. The master names N if it is needed.
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     after: u32,
@@ -50,12 +55,22 @@ pub(crate) struct ResetArguments {
     yes: bool,
 }
 
-/// Makes a stopped master the only one of its cluster.
+/// Lets a stopped master or worker continue without the lost ones.
 pub(crate) fn recover(arguments: &RecoverArguments) -> Result<(), ExitError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| ExitError::io(format!("could not start: {error}")))?;
     let _inside = runtime.enter();
-    let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
+    let (env, path) = (Env::real(), &arguments.data_dir);
+    if !arguments.lost.is_empty() {
+        return recover_shards(StoppedWorker::open(&env, path)?, arguments);
+    }
+    let master = match StoppedMaster::open(&env, path) {
+        Err(_) if StoppedWorker::open(&env, path).is_ok() => {
+            let advice = "this is the directory of a worker; name the lost workers with --lost";
+            return Err(ExitError::usage(advice));
+        }
+        opened => opened?,
+    };
     let name = master.name().to_owned();
     if master.is_recovered(arguments.after) {
         // The last run may have been interrupted before its last step.
@@ -91,6 +106,59 @@ All nodes need release 0.1.2 or later afterwards. Recover only one master."
 
     runtime.block_on(master.recover(arguments.after))?;
     println!("Master '{name}' is the only master now. Start it, and then add masters.");
+    Ok(())
+}
+
+/// Makes a stopped worker continue the shards that have no majority without the lost workers.
+fn recover_shards(worker: StoppedWorker, arguments: &RecoverArguments) -> Result<(), ExitError> {
+    let name = worker.name().to_owned();
+    let lost = arguments.lost.iter().map(|name| name.trim().to_owned());
+    let lost: Vec<String> = lost.filter(|name| !name.is_empty()).collect();
+    println!(
+        "Worker '{name}' continues its shards that have no majority without these workers: {}
+They are given up permanently. Writes after the last one here are lost:",
+        lost.join(", ")
+    );
+    for (shard, replica) in worker.replicas() {
+        match replica {
+            Ok(replica) => {
+                let members = listed(replica.members.iter().map(psdb::Address::as_str));
+                println!(
+                    "  shard {shard}: last write {}; replicas at {members}",
+                    replica.last_change
+                );
+            }
+            Err(error) => println!("  shard {shard} cannot be recovered from here: {error}"),
+        }
+    }
+
+    let partial = worker.partial_transactions();
+    println!("Transactions of which only a part is here: {}", partial.len());
+    for transaction in partial.iter().take(NAMES_SHOWN) {
+        let shards: Vec<String> = transaction.missing_on.iter().map(ToString::to_string).collect();
+        let documents = transaction.documents.iter();
+        let documents: Vec<String> = documents
+            .map(|(database, id)| format!("{:?} of database {database}", id.as_str()))
+            .collect();
+        println!(
+            "  {}: lost on shard {}; it has written {}",
+            transaction.time,
+            shards.join(", "),
+            listed(documents.iter().map(String::as_str))
+        );
+    }
+    println!(
+        "Indexes, constraints and users are kept. Also:
+  - a transaction with a shard that is not listed above may be partly there, without a report
+  - the feeds of these shards begin again: readers get FEED_GAP, and nothing earlier can be undone
+If a lost worker can be started again, do that instead: it loses nothing."
+    );
+    confirm(arguments.yes)?;
+
+    worker.recover(lost)?;
+    println!(
+        "Start worker '{name}'. It recovers the shards when the masters agree. Then add workers."
+    );
     Ok(())
 }
 

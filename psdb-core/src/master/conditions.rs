@@ -121,11 +121,28 @@ impl Core {
             |(node, problem)| Some(NodeProblem { node: names.get(&node)?.clone(), problem });
         problems.extend(damaged.into_iter().filter_map(named));
         problems.extend(wrong_clocks(&clocks));
+        problems.extend(too_few_replicas(&self.group.state()));
         // The master and the worker of one node may report the same.
         problems.dedup();
         problems.sort_small_by(|a, b| a.node.cmp(&b.node));
         problems
     }
+}
+
+/// The shards that have not got all their replicas back after a recovery, by their first worker.
+fn too_few_replicas(metadata: &Metadata) -> Vec<NodeProblem> {
+    let mut short: SortedMap<&str, Vec<String>> = SortedMap::new();
+    for (shard, placement) in &metadata.map().shards {
+        let first = placement.replicas.keys().next().and_then(|node| metadata.worker(*node));
+        if let Some(worker) = first.filter(|_| metadata.lacks_replicas(placement)) {
+            short.entry(&worker.name).or_default().push(shard.to_string());
+        }
+    }
+    let problem = |(worker, shards): (&str, Vec<String>)| {
+        let finding = Symptom::TooFewReplicas.finding(format!("(shards {})", shards.join(", ")));
+        NodeProblem { node: worker.to_owned(), problem: finding.into() }
+    };
+    short.into_iter().map(problem).collect()
 }
 
 fn disk_full() -> Finding {

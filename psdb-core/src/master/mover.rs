@@ -18,7 +18,7 @@
 //! 1. A move ends only after the shard's group has confirmed that the new replica votes and the old
 //!    one does not. It is cancelled only after the group has confirmed the opposite.
 //! 2. A shard loses its replicas on living workers only one by one. It never has fewer voters than
-//!    the cluster keeps replicas.
+//!    the cluster keeps replicas, unless it was recovered from one of them.
 //!
 //! **See also:** `master/rebalance/mod.rs`, which decides what moves, and which moves are
 //! cancelled.
@@ -123,6 +123,9 @@ impl Workers {
             };
             let silent = placement.replicas.keys().filter(|node| !reported(node));
             workers.absence.unusable.extend(silent.map(|node| (*shard, *node)));
+            if placement.moving.is_none() && metadata.lacks_replicas(placement) {
+                workers.absence.short.insert(*shard);
+            }
         }
         workers
     }

@@ -126,6 +126,10 @@ impl Core {
                 let reply = self.heartbeat(metadata, heartbeat, timeout).await?;
                 Ok(MasterResponse::Heartbeat(reply))
             }
+            MasterRequest::RecoverShards(request) => {
+                let decision = Box::pin(self.recover_shards(&request, timeout)).await?;
+                Ok(MasterResponse::RecoveryDecided(Box::new(decision)))
+            }
             MasterRequest::DrainWorker { worker, draining } => {
                 self.drain_worker(&worker, draining, timeout).await?;
                 Ok(MasterResponse::Done)

@@ -233,6 +233,8 @@ pub enum Command {
         /// Its id.
         id: DatabaseId,
     },
+    /// Makes one worker the only replica of some shards. From level 5 on.
+    RecoverShards(Box<super::Survival>),
 }
 
 /// What a worker reports of itself when it starts.

@@ -27,6 +27,7 @@
 //! - `locks`, `lock_command`: leases with fencing tokens.
 //! - `snapshot`: the state as bytes.
 //! - `lost_log`: how a single node continues after its log was lost.
+//! - `lost_workers`: how a shard continues after most of its workers were lost.
 //! - `resumption`: how a surviving master continues after the others were lost.
 //!
 //! Invariants:
@@ -50,6 +51,7 @@ mod key_content;
 mod lock_command;
 mod locks;
 mod lost_log;
+mod lost_workers;
 mod moves;
 mod resumption;
 mod shards;
@@ -78,6 +80,7 @@ pub use key_content::KeyContent;
 pub use lock_command::{LockAnswer, LockCommand};
 pub use locks::ClaimState;
 pub(crate) use locks::PRESENCE_MILLIS;
+pub use lost_workers::Survival;
 pub(crate) use resumption::FoundDatabase;
 pub use resumption::Resumption;
 pub use shards::{ShardSummary, moving_of};
@@ -121,6 +124,8 @@ pub struct Metadata {
     /// Masters that were removed from the group. Their names cannot be used again: a master that
     /// came back with one might vote although it has forgotten its earlier votes.
     retired_masters: BTreeSet<NodeId>,
+    /// Workers that a recovery has given up.
+    lost_workers: BTreeSet<NodeId>,
     /// The key that signs page tokens; `None` until a leader has drawn it.
     page_key: Option<PageKey>,
     /// Who may do what.
@@ -261,6 +266,7 @@ impl Metadata {
             }
             Command::ChangeAccess { change, key } => self.change_access(time, change, key),
             Command::Resume(found) => self.resume(time, *found),
+            Command::RecoverShards(found) => self.recover_shards(time, *found),
             Command::Keyed { content, command } => {
                 let response = Box::new(Metadata::apply(self, position, *command)?);
                 Ok(Response::Keyed { content, response })

@@ -35,7 +35,8 @@ impl Metadata {
                 self.describe_worker(moving.to)
             )));
         }
-        if !placement.replicas.contains_key(&from) {
+        let adds = from == to && self.lacks_replicas(placement);
+        if !adds && !placement.replicas.contains_key(&from) {
             return Err(invalid(format!(
                 "{} holds no replica of shard {shard}",
                 self.describe_worker(from)

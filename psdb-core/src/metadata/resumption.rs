@@ -59,7 +59,7 @@ impl Metadata {
         if generation <= self.generation() {
             return Ok(Response::Done);
         }
-        check_complete(&placements, self.founded()?)?;
+        check_complete(&placements, self.founded()?, self.fewest_replicas())?;
 
         let first = generation.first();
         self.last_database = first;

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! 1. The map is empty, or it has every shard of the cluster, with the number of replicas that the
-//!    settings require, each on a registered worker.
+//!    settings require, each on a registered worker. Only a recovered shard has fewer.
 //! 2. Each change of the map raises its epoch by one.
 //!
 //! **See also:** `master/placement/mod.rs`, which decides the first placement; `metadata/moves.rs`,
@@ -134,7 +134,7 @@ impl Metadata {
             return Ok(Response::Map(ShardMap::clone(&self.map)));
         }
 
-        check_complete(&placements, settings)?;
+        check_complete(&placements, settings, settings.replicas)?;
         for (node, address) in placements.values_mut().flat_map(|p| p.replicas.iter_mut()) {
             // The worker's address may have changed since the placement was decided.
             let worker = self.worker(*node);
@@ -174,16 +174,19 @@ impl Metadata {
     }
 }
 
-/// The address that a moving replica leaves, and the one that it goes to.
+/// The address that a moving replica leaves, and the one that it goes to. A replica that is added
+/// comes from the first one.
 pub fn moving_of(placement: &Placement) -> Option<(Address, Address)> {
     let moving = placement.moving.as_ref()?;
-    Some((placement.replicas.get(&moving.from)?.clone(), moving.address.clone()))
+    let from = placement.replicas.get(&moving.from).or(placement.replicas.values().next())?;
+    Some((from.clone(), moving.address.clone()))
 }
 
-/// Checks that every shard of the cluster, and no other, gets its full number of replicas.
+/// Checks that every shard of the cluster, and no other, gets its replicas: at least `fewest`.
 pub(super) fn check_complete(
     placements: &BTreeMap<ShardId, Placement>,
     settings: Settings,
+    fewest: u32,
 ) -> Result<()> {
     let complete = placements.len() == settings.shards as usize
         && placements.keys().all(|shard| shard.0 < settings.shards);
@@ -194,7 +197,8 @@ pub(super) fn check_complete(
             placements.len()
         )));
     }
-    match placements.iter().find(|(_, p)| p.replicas.len() != settings.replicas as usize) {
+    let allowed = fewest as usize..=settings.replicas as usize;
+    match placements.iter().find(|(_, p)| !allowed.contains(&p.replicas.len())) {
         None => Ok(()),
         Some((shard, placement)) => Err(invalid(format!(
             "shard {shard} is given {} replicas instead of {}",

@@ -3,6 +3,7 @@
 //! ```text
 //! LeaseTime(time)        from level 1 of the group on
 //! Access(rules)          if there have been users, from level 2 on
+//! LostWorkers(numbers)   if there are any, from level 5 on
 //! Header { settings, counters, map, numbers of databases, workers and locks }
 //! Database(record) ...   by id
 //! Worker(record) ...     by number
@@ -40,6 +41,7 @@ enum Record {
     Lock(LockRecord),
     LeaseTime(Timestamp),
     Access(AccessRules),
+    LostWorkers(BTreeSet<NodeId>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,6 +78,9 @@ pub(super) fn save(state: &Metadata, sink: &mut dyn Write) -> Result<(), StateEr
     if state.access.version > 0 {
         write(sink, &Record::Access((*state.access).clone()))?;
     }
+    if !state.lost_workers.is_empty() {
+        write(sink, &Record::LostWorkers(state.lost_workers.clone()))?;
+    }
     write(sink, &Record::Header(header))?;
     for (_, record) in &state.databases {
         write(sink, &Record::Database(record.as_ref().clone()))?;
@@ -98,6 +103,10 @@ pub(super) fn load(source: &mut dyn Read) -> Result<Metadata, StateError> {
         Record::Access(rules) => (checked_access(rules)?, read(source)?),
         first => (AccessRules::default(), first),
     };
+    let (lost_workers, first) = match first {
+        Record::LostWorkers(lost) => (lost, read(source)?),
+        first => (BTreeSet::new(), first),
+    };
     let Record::Header(header) = first else {
         return Err(damaged("it does not begin with a header"));
     };
@@ -108,6 +117,7 @@ pub(super) fn load(source: &mut dyn Read) -> Result<Metadata, StateError> {
         last_token: header.last_token,
         map: Arc::new(header.map),
         retired_masters: header.retired_masters,
+        lost_workers,
         page_key: header.page_key,
         lease_time,
         access: Arc::new(access),
@@ -209,7 +219,7 @@ fn check_map(state: &Metadata) -> Result<(), StateError> {
         return Ok(());
     }
     let settings = state.settings.ok_or_else(|| damaged("a map without a cluster"))?;
-    valid(check_complete(&state.map.shards, settings))?;
+    valid(check_complete(&state.map.shards, settings, state.fewest_replicas()))?;
     for (node, address) in state.map.shards.values().flat_map(|p| p.replicas.iter()) {
         if state.worker(*node).is_none_or(|worker| worker.address != *address) {
             return Err(damaged(format!(
@@ -220,7 +230,7 @@ fn check_map(state: &Metadata) -> Result<(), StateError> {
 
     let mut moves = state.map.shards.values().filter_map(|p| Some((p, p.moving.as_ref()?)));
     let invalid = moves.find(|(placement, moving)| {
-        !placement.replicas.contains_key(&moving.from)
+        !(placement.replicas.contains_key(&moving.from) || moving.adds())
             || placement.replicas.contains_key(&moving.to)
             || state.worker(moving.to).is_none_or(|worker| worker.address != moving.address)
             || moving.birth > state.map.epoch

@@ -123,6 +123,7 @@ impl Metadata {
         time: Timestamp,
         registration: Registration,
     ) -> Result<Response> {
+        self.check_not_lost(&registration.name)?;
         let node = NodeId::from_name(&registration.name);
         let known = self.worker(node);
         if let Some(known) = known {

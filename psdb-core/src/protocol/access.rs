@@ -457,6 +457,7 @@ impl MasterRequest {
             MasterRequest::Heartbeat(_)
             | MasterRequest::Introduce(_)
             | MasterRequest::Survey { .. }
+            | MasterRequest::RecoverShards(_)
             | MasterRequest::EndHold { .. }
             | MasterRequest::ReportCondition(_)
             | MasterRequest::Access(AccessRequest::Follow { .. }) => return None,

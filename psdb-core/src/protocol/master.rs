@@ -12,6 +12,7 @@ use super::introduction::{Introduction, Stage};
 use super::lock::{LockRequest, LockResponse};
 use super::owner::RequestOwner;
 use super::release::NodeRelease;
+use super::shard_recovery::{RecoveryDecision, ShardRecovery};
 use super::survey::{Recovery, WorkerSurvey};
 use super::{IndexDefinition, NodeCheck, TokenMark, WorkerActivity};
 use crate::codec::PageKey;
@@ -456,6 +457,8 @@ pub enum MasterRequest {
     CheckMaster,
     /// The same for a worker.
     CheckWorker,
+    /// A worker asks to continue the shards whose other workers are lost. From level 5 on.
+    RecoverShards(Box<ShardRecovery>),
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -519,4 +522,6 @@ pub enum MasterResponse {
     },
     /// What a node has found in its check.
     Checked(Box<NodeCheck>),
+    /// The answer to [`MasterRequest::RecoverShards`].
+    RecoveryDecided(Box<RecoveryDecision>),
 }

@@ -31,6 +31,7 @@ mod release;
 mod saved_users;
 mod shard;
 pub(crate) mod shard_calls;
+mod shard_recovery;
 mod survey;
 mod token_floor;
 mod transaction;
@@ -84,6 +85,7 @@ pub use shard::{
     Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
     WriteReceipt, Written,
 };
+pub use shard_recovery::{KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
 pub use survey::{Recovery, ShardSurvey, WorkerSurvey};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use token_floor::TokenMark;

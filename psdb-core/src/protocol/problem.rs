@@ -88,8 +88,8 @@ kinds! {
             "if a majority of the replicas runs, wait for the election, and check the network \
              between their workers; 'shards' shows where they are",
         MajorityLost "majority_lost":
-            "start workers until a majority of the replicas runs; if their disks are lost, restore \
-             a backup into a new cluster, or rescue the documents with 'export --offline'",
+            "start workers until a majority of the replicas runs; if their disks are lost, run \
+             'psdb-server recover --lost' on a surviving worker, as docs/recovery.md describes",
         ShardsAtRisk "shards_at_risk":
             "start the missing workers, or wait until their data is copied, before you stop \
              another worker",
@@ -144,6 +144,11 @@ kinds! {
         Storage "storage_failed", "its disk takes no writes":
             "check that disk, and the data directory of the node; if its data is lost, replace the \
              node with one of a new name",
+        RecoveryWaits "recovery_waits", "its recovery of shards waits":
+            "remove that cause; until then this worker runs no replica; see docs/recovery.md",
+        TooFewReplicas "too_few_replicas", "its shards lack replicas":
+            "start new workers under new names, until there are as many as a shard has replicas; \
+             then wait until the data is copied",
     }
     // Released kinds keep their numbers, so these cannot stand with the first ones.
     found_later {

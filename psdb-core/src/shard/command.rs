@@ -88,6 +88,9 @@ pub enum Command {
         /// The time, by the clock of the leader.
         now: Timestamp,
     },
+    /// The shard continues from a replica that may lack its last writes, so all readers of its
+    /// feeds get a gap. From level 5 on.
+    LogWasLost,
 }
 
 impl Command {
@@ -105,6 +108,7 @@ impl Command {
             Command::Transaction(_)
             | Command::Expire { .. }
             | Command::TrimFeeds { .. }
+            | Command::LogWasLost
             | Command::Open { .. }
             | Command::Clear { .. }
             | Command::Close { .. }

@@ -98,8 +98,10 @@ pub use persistence::documents_tree;
 pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
 pub use snapshot_check::ShardInspector;
-pub(crate) use transactions::{Known, ReadSet};
-pub use transactions::{PreparedWrites, TransactionStep, committed_transactions, prepared_writes};
+pub(crate) use transactions::{Known, LogTail, ReadSet};
+pub use transactions::{
+    PartialTransaction, PreparedWrites, TransactionStep, committed_transactions, prepared_writes,
+};
 pub(crate) use unique::{UniqueKey, claim_body, owner_in};
 pub use view::{DatabaseView, DocumentsOf, ShardView};
 pub(crate) use write::check_limits;
@@ -511,6 +513,7 @@ impl StateMachine for Shard {
                 self.expire(trees, position, (database, now), documents)
             }
             Command::TrimFeeds { now } => self.trim_feeds(trees, now),
+            Command::LogWasLost => self.break_feeds(trees, position),
             Command::FillIndex { database, index, after, max_documents } => {
                 let level = self.level;
                 self.change(database, |database| {

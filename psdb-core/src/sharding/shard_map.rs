@@ -52,7 +52,7 @@ pub struct Placement {
 /// The move of a replica from one worker to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The worker that loses its replica.
+    /// The worker that loses its replica. If the shard gets one replica more, this is `to`.
     pub from: NodeId,
     /// The worker that gets a replica.
     pub to: NodeId,
@@ -69,6 +69,13 @@ pub struct ShardMap {
     pub epoch: Epoch,
     /// The shards; empty until enough workers have joined.
     pub shards: BTreeMap<ShardId, Placement>,
+}
+
+impl Move {
+    /// Whether no replica leaves, because the shard has too few.
+    pub(crate) fn adds(&self) -> bool {
+        self.from == self.to
+    }
 }
 
 impl ShardMap {

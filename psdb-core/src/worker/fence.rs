@@ -21,6 +21,11 @@ use crate::types::{Address, Epoch, Error, NodeId, PlantedBug, Result, ShardId, i
 pub(super) struct Fence(Mutex<SortedMap<ShardId, Epoch>, rank::Fence>);
 
 impl Fence {
+    /// Refuses all orders for a shard from maps before `epoch`.
+    pub(super) fn raise(&self, shard: ShardId, epoch: Epoch) {
+        self.0.lock().insert(shard, epoch);
+    }
+
     /// Allows an order from the map of `epoch`, if no later map contradicts it. `known` is the
     /// current map of this worker.
     ///

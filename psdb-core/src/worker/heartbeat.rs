@@ -21,11 +21,12 @@ use std::time::Duration;
 
 use super::Core;
 use super::expiry::ExpiryTasks;
-use super::replicas::Replicas;
+use super::replicas::{Replicas, report_failure};
+use super::survivor::Survivor;
 use crate::env::Instant;
 use crate::protocol::{
     Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck, Recovery,
-    ShardLoad,
+    RecoveryDecision, ShardLoad, Symptom,
 };
 use crate::raft::{Group, NEWEST_LEVEL};
 use crate::shard::Shard;
@@ -76,13 +77,33 @@ impl Heartbeats {
         let mut expiry_tasks = ExpiryTasks::new();
         let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
         let is_settled = || core.permitted.get() == NEWEST_LEVEL;
+        let mut survivor = match Box::pin(Survivor::read(&core)).await {
+            Ok(survivor) => survivor,
+            Err(error) => return report_failure(&core.failure, error),
+        };
         loop {
+            if let Some(waiting) = survivor.take() {
+                let Some(decided) = core.stop.unless(Box::pin(self.decision(&waiting))).await
+                else {
+                    return;
+                };
+                match decided {
+                    None => survivor = Some(waiting),
+                    Some(decision) => {
+                        if let Err(error) = Box::pin(waiting.finish(&core, decision)).await {
+                            return report_failure(&core.failure, error);
+                        }
+                    }
+                }
+            }
+
             let Some(answer) = core.stop.unless(self.send_heartbeat()).await else { return };
             let joined = match answer {
                 Ok(reply) => self.join(reply).await,
                 Err(error) => Err(error),
             };
             match joined {
+                Ok(_) if survivor.is_some() => {}
                 Ok(map) => core.replicas.follow(map).await,
                 Err(error) => self.handle_error(error).await,
             }
@@ -109,7 +130,9 @@ impl Heartbeats {
             core.replicas.free_log().await;
             core.directory.grow_reserve(core.replicas.logged_bytes()).await;
 
-            let pause = if core.replicas.epoch().0 == 0 {
+            let pause = if survivor.is_some() {
+                core.options.heartbeat
+            } else if core.replicas.epoch().0 == 0 {
                 FIRST_MAP_INTERVAL
             } else if !is_settled() && level_heartbeats > 0 {
                 level_heartbeats -= 1;
@@ -121,6 +144,23 @@ impl Heartbeats {
                 return;
             }
         }
+    }
+
+    /// Returns the masters' decision on a recovery of shards, or notes what it waits for.
+    async fn decision(&self, survivor: &Survivor) -> Option<RecoveryDecision> {
+        let reason = match survivor.ask(&self.core, (&self.masters, &self.addresses)).await {
+            Ok(RecoveryDecision::Waits(reason)) => reason,
+            Ok(decision) => {
+                self.core.survivor_waits_for.send_replace(None);
+                return Some(decision);
+            }
+            Err(error) => error.to_string(),
+        };
+        if self.core.survivor_waits_for.send_replace(Some(reason.clone())).as_ref() != Some(&reason)
+        {
+            tracing::warn!(worker = %self.core.options.name, "the recovery waits: {reason}");
+        }
+        None
     }
 
     /// Sends a heartbeat and returns the masters' answer.
@@ -249,7 +289,10 @@ pub(super) async fn run(core: Arc<Core>) {
 impl Core {
     /// The problems that this worker knows without a check, each in one sentence.
     fn problems(&self) -> Vec<String> {
-        let others = self.expiry.problem().into_iter().chain(self.transactions.problem());
+        let waits = self.survivor_waits_for.borrow().clone();
+        let waits = waits.map(|reason| Symptom::RecoveryWaits.finding(format!("({reason})")));
+        let others = [waits, self.expiry.problem(), self.transactions.problem()];
+        let others = others.into_iter().flatten();
         self.replicas.problems().into_iter().chain(others).map(String::from).collect()
     }
 

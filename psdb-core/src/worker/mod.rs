@@ -49,6 +49,8 @@ mod replicas;
 mod service;
 mod slow_queries;
 mod stale;
+mod stopped;
+mod survivor;
 mod transactions;
 mod unused;
 mod wait_queues;
@@ -73,6 +75,7 @@ use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Resu
 pub use expiry::ExpiryFigures;
 pub use feed::FeedFigures;
 pub use query_bounds::QueryBounds;
+pub use stopped::{StoppedReplica, StoppedWorker};
 pub use transactions::TransactionFigures;
 
 use changes::Changes;
@@ -162,6 +165,8 @@ struct Core {
     /// When the masters last accepted a heartbeat.
     heard: Mutex<Option<Instant>, rank::WorkerHeard>,
     recovery_fence: recovery_fence::RecoveryFence,
+    /// What its recovery of shards waits for.
+    survivor_waits_for: watch::Sender<Option<String>>,
     /// Whether it has followed a map: each of its replicas runs, or is unusable or unused.
     has_joined: watch::Sender<bool>,
     /// The reason why the masters refuse this worker permanently, if they do.
@@ -255,6 +260,7 @@ impl Worker {
             start,
             masters,
             heard: Mutex::default(),
+            survivor_waits_for: watch::Sender::new(None),
             has_joined: watch::Sender::new(false),
             refusal,
             failure,

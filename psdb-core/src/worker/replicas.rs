@@ -126,6 +126,10 @@ impl Replicas {
         }
     }
 
+    pub(super) fn home(&self) -> &LogHome {
+        &self.home
+    }
+
     pub(super) fn get(&self, shard: ShardId) -> Option<Group<Shard>> {
         self.running.read().get(&shard).map(|running| running.group.clone())
     }
@@ -281,6 +285,11 @@ impl Replicas {
     ) -> Result<()> {
         let map = self.map.read().clone();
         self.fence.admit(shard, epoch, members, &map)
+    }
+
+    /// Refuses all orders to change a shard's members that come from maps before `epoch`.
+    pub(super) fn refuse_orders_before(&self, shard: ShardId, epoch: Epoch) {
+        self.fence.raise(shard, epoch);
     }
 
     /// Follows a heartbeat's answer: starts the replicas of the log that do not run yet, applies
@@ -554,7 +563,7 @@ async fn wait_for_failure(group: Group<Shard>, directory: Directory, failure: Fa
 }
 
 /// Records why the worker must stop. Only the first reason counts.
-fn report_failure(failure: &Failure, error: Error) {
+pub(super) fn report_failure(failure: &Failure, error: Error) {
     failure.send_if_modified(|first| {
         let is_first = first.is_none();
         if is_first {

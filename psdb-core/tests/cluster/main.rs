@@ -43,6 +43,7 @@ mod long_queries;
 mod lookups;
 #[cfg(unix)]
 mod lost_directories;
+mod lost_workers;
 mod masters;
 mod newer_formats;
 mod now;

@@ -15,29 +15,29 @@ use crate::{TIMEOUT, eventually, three_and_three};
 
 const MASTERS: [&str; 3] = ["master-1", "master-2", "master-3"];
 
-async fn disk_of(cluster: &Cluster, node: &str) -> Env {
+pub(crate) async fn disk_of(cluster: &Cluster, node: &str) -> Env {
     let disk = cluster.fail_disk(node).await.expect("it is simulated");
     cluster.env().with_disk(Arc::new(disk))
 }
 
-async fn recover(cluster: &Cluster, master: &str, after: u32) -> Result<()> {
+pub(crate) async fn recover(cluster: &Cluster, master: &str, after: u32) -> Result<()> {
     let env = disk_of(cluster, master).await;
     StoppedMaster::open(&env, &Path::new("/psdb").join(master))?.recover(after).await
 }
 
-async fn crash(cluster: &Cluster, nodes: &[&str]) {
+pub(crate) async fn crash(cluster: &Cluster, nodes: &[&str]) {
     for node in nodes {
         cluster.crash(node).await.expect("crashes");
     }
 }
 
-async fn restart(cluster: &Cluster, nodes: &[&str]) {
+pub(crate) async fn restart(cluster: &Cluster, nodes: &[&str]) {
     for node in nodes {
         cluster.restart(node).await.expect("starts");
     }
 }
 
-async fn running(cluster: &Cluster, nodes: &[&str]) -> usize {
+pub(crate) async fn running(cluster: &Cluster, nodes: &[&str]) -> usize {
     let all = cluster.nodes().await;
     all.iter().filter(|node| node.running && nodes.contains(&node.name.as_str())).count()
 }
@@ -55,14 +55,14 @@ async fn led_by(cluster: &Cluster, master: &str) -> Client {
 }
 
 /// A cluster with 20 documents in `notes`, which all masters know.
-async fn with_notes(seed: u64) -> Cluster {
+pub(crate) async fn with_notes(seed: u64) -> Cluster {
     let cluster = three_and_three(seed).start().await.expect("starts");
     fill(&cluster.client(), "notes").await;
     cluster.settle(TIMEOUT).await.expect("settles");
     cluster
 }
 
-async fn fill(client: &Client, name: &str) {
+pub(crate) async fn fill(client: &Client, name: &str) {
     let database = client.create_database(name).shards(3).await.expect("creates");
     for n in 0..20 {
         database.insert_one(&json!({"_id": format!("d{n}"), "n": n})).await.expect("inserts");
@@ -70,7 +70,7 @@ async fn fill(client: &Client, name: &str) {
 }
 
 /// Reads by id, so that each document has to be on the shard where the map expects it.
-async fn check_filled(client: &Client, name: &str) {
+pub(crate) async fn check_filled(client: &Client, name: &str) {
     for n in 0..20 {
         let found = client.database(name).get(&format!("d{n}").into()).await.expect("reads");
         assert!(found.is_some(), "{name} lacks d{n}");

@@ -12,6 +12,7 @@ use psdb_core::world::FaultClass;
 
 use crate::feed::feed_workload;
 use crate::health::health_workload;
+use crate::losses::loss_workload;
 use crate::mixed_workload;
 use crate::transactions::transaction_workload;
 
@@ -62,6 +63,7 @@ async fn workload(world: World) {
         Ok("transactions") => Box::pin(transaction_workload(world)).await,
         Ok("feed") => Box::pin(feed_workload(world)).await,
         Ok("health") => Box::pin(health_workload(world)).await,
+        Ok("losses") => Box::pin(loss_workload(world)).await,
         Ok(other) => panic!("there is no workload '{other}'"),
     }
 }

@@ -19,7 +19,7 @@
 //! | `terms` | a master remembers its votes |
 //!
 //! `transactions` is a simulation of its own kind, for transactions and constraints, `feed` is one
-//! for the change feed, and `health` one for `status`.
+//! for the change feed, `health` one for `status`, and `losses` one for lost workers.
 //!
 //! `scripts/simulate` runs many seeds of all four, and goes on after a break.
 
@@ -35,6 +35,7 @@ mod holders;
 mod ledgers;
 mod long_run;
 mod lookups;
+mod losses;
 mod members;
 mod queries;
 mod races;

@@ -1,5 +1,5 @@
-//! Proves each way back with the commands of the manual: from one surviving master, from a lost
-//! password, and from an upgrade that is held. Only the addresses in the commands are replaced.
+//! Proves each way back with the commands of the manual: from one surviving master or machine, from
+//! a lost password, and from an upgrade that is held. Only the addresses in the commands are replaced.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -128,6 +128,55 @@ async fn a_cluster_continues_from_one_master() {
 
     cluster.node("m2").start().await;
     assert_eq!(cluster.node("m2").end().await.code(), Some(78));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_continues_from_one_machine() {
+    let mut cluster = Processes::start(3, 3, 2).await;
+    let create = |client: &Client| client.create_database("people").shards(2).unique("mail");
+    let client = cluster.serving(&["m1"], create).await;
+    let people = client.database("people");
+    people.create_index("age").await.expect("creates");
+    let documents = (0..50).map(|n| json!({"mail": format!("{n}@example.org"), "age": n}));
+    people.insert_all_or_none(documents).await.expect("inserts");
+    create_user(&client, "ada", "cluster").await;
+    healthy(&client).await;
+    for node in ["m2", "w2", "m3", "w3", "m1", "w1"] {
+        cluster.node(node).kill();
+    }
+
+    let mut manual = Manual::section("recovery.md", "Two of three machines are lost", &cluster);
+    let (master, worker) = (manual.next(), manual.next());
+    manual.done(&master);
+    let unnamed = manual.run(&master.replace("m1", "w1"));
+    assert!(String::from_utf8_lossy(&unnamed.stderr).contains("--lost"), "{unnamed:?}");
+    let asked = manual.run(&worker.replace(" --yes", ""));
+    assert_eq!(asked.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&asked.stdout).contains("shard 1: last write"), "{asked:?}");
+    assert!(!cluster.directory().join("w1/survivor").exists());
+    manual.done(&worker);
+    for node in ["m1", "w1"] {
+        cluster.node(node).start().await;
+    }
+
+    let mut added = Vec::new();
+    while let Some(command) = manual.commands.pop_front() {
+        if command.starts_with("psdb-server") {
+            added.push(manual.start(&command).await);
+        } else {
+            manual.done(&command.replace("10m", "2m"));
+        }
+    }
+    let client = cluster.client(&["m1"]).await;
+    let people = client.database("people");
+    assert_eq!(people.count("lambda d: d['age'] >= 10").await.expect("counts").count, 40);
+    assert_eq!(people.list_indexes().await.expect("lists").len(), 2);
+    people.insert_one(&json!({"mail": "7@example.org"})).await.expect_err("it is still unique");
+    assert!(client.access().await.expect("answers").users.contains_key("ada"));
+    assert!(client.shards().await.expect("answers").iter().all(|it| it.replicas.len() == 3));
+
+    cluster.node("w2").start().await;
+    assert_eq!(cluster.node("w2").end().await.code(), Some(78));
 }
 
 #[tokio::test(flavor = "multi_thread")]

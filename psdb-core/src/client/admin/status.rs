@@ -135,10 +135,15 @@ impl NodeReport {
 fn freshest(mut reported: Vec<NodeProblem>, nodes: &[NodeReport]) -> Vec<NodeProblem> {
     let checks = || nodes.iter().filter_map(|node| node.check.as_ref());
     reported.retain(|NodeProblem { node, problem }| {
-        // Only the masters can compare the nodes.
+        // Only the masters can compare the nodes, and know how many replicas a shard should have.
         let kind = ProblemKind::of_sentence(problem);
-        matches!(kind, ProblemKind::WrongClock | ProblemKind::OldRelease | ProblemKind::Unknown)
-            || checks().all(|check| check.name != *node)
+        matches!(
+            kind,
+            ProblemKind::WrongClock
+                | ProblemKind::OldRelease
+                | ProblemKind::TooFewReplicas
+                | ProblemKind::Unknown
+        ) || checks().all(|check| check.name != *node)
     });
     for check in checks() {
         for problem in &check.problems {
@@ -256,7 +261,8 @@ impl Client {
             problems.extend(restore);
             problems.extend(freshest(reported, &nodes).into_iter().map(Problem::from));
 
-            let has_one_replica = shards.first().is_some_and(|shard| shard.replicas.len() == 1);
+            let has_one_replica = shards.first().is_some_and(|shard| shard.replicas.len() == 1)
+                && problems.iter().all(|problem| problem.kind() != ProblemKind::TooFewReplicas);
             warnings.extend((has_one_replica && workers.len() >= 3).then_some(Problem::OneReplica));
             Ok(ClusterStatus { masters, workers, shards, problems, warnings })
         })

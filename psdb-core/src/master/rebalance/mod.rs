@@ -4,6 +4,7 @@
 //! when every move under way has ended, and improves it move by move:
 //!
 //! ```text
+//! 0. grow     a shard that was recovered from one replica gets one more
 //! 1. rescue   a replica moves off a worker that has long been dead, which repairs its shard;
 //!             then replicas move off workers that are draining
 //! 2. spread   of two replicas of a shard in one zone, one moves to another zone with room
@@ -74,7 +75,7 @@ pub enum Reason {
 pub struct PlannedMove {
     /// The shard of the replica.
     pub shard: ShardId,
-    /// The worker it leaves.
+    /// The worker it leaves; `to` if the shard gets one replica more.
     pub from: NodeId,
     /// The worker it goes to.
     pub to: NodeId,
@@ -93,6 +94,8 @@ pub(super) struct Absence {
     pub(super) new: BTreeSet<NodeId>,
     /// Replicas that do not run although their workers answer.
     pub(super) unusable: SortedSet<(ShardId, NodeId)>,
+    /// Shards that have fewer replicas than the cluster keeps.
+    pub(super) short: SortedSet<ShardId>,
 }
 
 impl Absence {
@@ -184,6 +187,7 @@ pub(super) fn plan_with_absence(
     bytes: &SortedMap<ShardId, u64>,
 ) -> Vec<PlannedMove> {
     let mut planner = Planner::new(workers, absence, shards, bytes);
+    planner.grow();
     planner.rescue(true);
     planner.rescue(false);
     planner.spread();
@@ -330,7 +334,7 @@ impl<'a> Planner<'a> {
             holders.remove(&from);
             holders.insert(to);
         }
-        if let Some(held) = self.replica_counts.get_mut(&from) {
+        if let Some(held) = self.replica_counts.get_mut(&from).filter(|_| from != to) {
             *held -= 1;
         }
         *self.replica_counts.entry(to).or_default() += 1;
@@ -357,17 +361,30 @@ impl<'a> Planner<'a> {
                 .collect();
 
             for from in stranded {
-                let candidates = self.candidates(shard);
-                // A zone without a replica of the shard counts most, then room, then the ring.
-                let best = candidates.iter().enumerate().min_by_key(|(rank, node)| {
-                    let full = self.replica_counts[*node] >= self.max_replicas(**node);
-                    (self.shares_zone(shard, **node, from), full, *rank)
-                });
-                if let Some((_, to)) = best {
-                    self.apply(shard, from, *to, Reason::Rescue);
+                if let Some(to) = self.best_place(shard, Some(from)) {
+                    self.apply(shard, from, to, Reason::Rescue);
                 }
             }
         }
+    }
+
+    /// Adds one replica to each shard that has too few.
+    fn grow(&mut self) {
+        for shard in &self.absence.short {
+            if let Some(to) = self.best_place(*shard, None).filter(|_| self.is_whole(*shard)) {
+                self.apply(*shard, to, to, Reason::Rescue);
+            }
+        }
+    }
+
+    /// The worker for a new replica of a shard, in place of the one on `leaving`.
+    fn best_place(&self, shard: ShardId, leaving: Option<NodeId>) -> Option<NodeId> {
+        // A zone without a replica of the shard counts most, then room, then the ring.
+        let best = self.candidates(shard).into_iter().enumerate().min_by_key(|(rank, node)| {
+            let full = self.replica_counts[node] >= self.max_replicas(*node);
+            (self.shares_zone(shard, *node, leaving.unwrap_or(*node)), full, *rank)
+        });
+        best.map(|(_, node)| node)
     }
 
     /// Moves replicas of one shard to different zones.

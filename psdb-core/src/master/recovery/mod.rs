@@ -17,9 +17,10 @@
 //! 3. A master ends permanently when it learns that a worker follows a later generation. A leader
 //!    asks the workers that send it no heartbeats.
 //!
-//! **See also:** `worker::recovery_fence`, `raft::offline::survivor`, `metadata::resumption`.
+//! **See also:** `shards`, `worker::recovery_fence`, `raft::home::survivor`, `metadata::resumption`.
 
 mod placements;
+mod shards;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub(super) struct RecoveryState {
     /// The workers that have sent a heartbeat. The metadata may not know them.
     workers: SortedMap<NodeId, Address>,
     waits_for: String,
+    /// Why the last worker that has asked for shards has got none.
+    survivor_waits_for: Option<String>,
 }
 
 /// What a master keeps between its questions to the workers.
@@ -87,7 +90,14 @@ impl Core {
         {
             return unavailable("this master was replaced by a recovery".into());
         }
-        if !self.is_recovering() || matches!(request, MasterRequest::ReportCondition(_)) {
+        if let MasterRequest::Heartbeat(heartbeat) = request
+            && let Err(refusal) = metadata.check_not_lost(&heartbeat.name)
+        {
+            return Some(Err(refusal.into()));
+        }
+        let is_served =
+            matches!(request, MasterRequest::ReportCondition(_) | MasterRequest::RecoverShards(_));
+        if !self.is_recovering() || is_served {
             return None;
         }
 
@@ -127,14 +137,11 @@ impl Core {
         })?;
 
         // First only ask, so that a survivor that cannot succeed binds no worker.
+        let answers = self.survey_all().await;
         let metadata = self.group.state();
-        let mut workers: SortedMap<NodeId, Address> =
-            metadata.workers().map(|worker| (worker.node, worker.address.clone())).collect();
-        workers.extend(self.recovery.lock().workers.clone());
-        let answers = join_all(workers.values().map(|at| self.survey(at, None))).await;
-        let answers: SortedMap<NodeId, WorkerSurvey> = answers.into_iter().flatten().collect();
         answers.values().try_for_each(|answer| self.check_is_free(answer, own))?;
-        placements::check_enough_replicas(&metadata, &answers)?;
+        placements::check_enough_replicas(&metadata, &answers)
+            .map_err(|few| self.recovery.lock().survivor_waits_for.clone().unwrap_or(few))?;
 
         // Two survivors ask in the same order, so the later one stops at the first worker.
         for answer in answers.values() {
@@ -240,6 +247,17 @@ impl Core {
     fn withdraw(&self, reason: String, stale: bool) {
         let path = self.directory.path().display().to_string();
         self.admission.withdraw(Error::WrongIdentity { path, reason, stale });
+    }
+
+    /// Asks all workers that the metadata or their requests name, except those that are given up.
+    async fn survey_all(&self) -> SortedMap<NodeId, WorkerSurvey> {
+        let metadata = self.group.state();
+        let mut workers: SortedMap<NodeId, Address> =
+            metadata.workers().map(|worker| (worker.node, worker.address.clone())).collect();
+        workers.extend(self.recovery.lock().workers.clone());
+        let answers = join_all(workers.values().map(|at| self.survey(at, None))).await;
+        let answers = answers.into_iter().flatten();
+        answers.filter(|(_, it)| metadata.check_not_lost(&it.heartbeat.name).is_ok()).collect()
     }
 
     async fn survey(

@@ -19,7 +19,7 @@ use crate::types::{Address, DatabaseId, Epoch, Generation, NodeId, ShardId};
 /// How many maps of a generation the survivor may have missed.
 const MISSED_EPOCHS: u64 = 100_000;
 
-type Answers = SortedMap<NodeId, WorkerSurvey>;
+pub(super) type Answers = SortedMap<NodeId, WorkerSurvey>;
 type Derived = (BTreeMap<ShardId, Placement>, BTreeMap<DatabaseId, FoundDatabase>);
 
 /// Checks that the workers that have answered can have a majority of each shard.
@@ -92,15 +92,17 @@ fn place(
         let birth = birth.ok_or_else(|| format!("the map of shard {shard} is too old here"))?;
         seats.push((birth, worker, at.clone()));
     }
+    // A shard that was recovered from one replica may have fewer than the cluster keeps.
+    let kept = metadata.settings().map_or(0, |settings| settings.replicas as usize);
     for &(worker, at) in &workers {
-        if seats.len() < old.replicas.len() && seats.iter().all(|seat| seat.1 != worker) {
+        if seats.len() < kept.min(led.voters.len()) && seats.iter().all(|seat| seat.1 != worker) {
             seats.push((Epoch(generation.first()), worker, at.clone()));
         }
     }
 
     // In the middle of a move the group has one voter more. The youngest one is the new one.
     seats.sort_small_by(|a, b| a.0.cmp(&b.0));
-    let incoming = if seats.len() > old.replicas.len() { seats.pop() } else { None };
+    let incoming = if seats.len() > kept { seats.pop() } else { None };
     let leaving = old.moving.as_ref().map(|moving| moving.from);
     let from = seats.iter().find(|seat| Some(seat.1) == leaving).or(seats.first());
     let moving = from.zip(incoming).map(|(from, (birth, to, address))| Move {
@@ -122,7 +124,7 @@ fn place(
 }
 
 /// Finds the epoch at which `worker` got the replica `voter`. `known` is the epoch of `old`.
-fn birth_of(
+pub(super) fn birth_of(
     (worker, voter): (NodeId, NodeId),
     old: &Placement,
     known: Epoch,
@@ -142,6 +144,7 @@ fn birth_of(
 
 fn too_few(shard: ShardId, found: usize, all: usize) -> String {
     format!(
-        "{found} of {all} replicas of shard {shard} answer; start the workers with this release"
+        "{found} of {all} replicas of shard {shard} answer; start the workers with this release. If \
+         they are lost permanently, run `psdb-server recover --lost` on a surviving worker"
     )
 }

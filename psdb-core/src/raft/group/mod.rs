@@ -44,13 +44,13 @@ use crate::raft::engine::heartbeats::Heartbeats;
 use crate::raft::engine::members::{group_name, internal, known_leader, leads};
 use crate::raft::engine::status::{EngineEnd, GroupStatus, Role, StatusWatch};
 use crate::raft::engine::{Answer, LogId, Member, Raft, Request};
+use crate::raft::home::survivor;
 use crate::raft::log::store::LogStore;
 use crate::raft::network::Links;
 use crate::raft::network::message::{
     PeerStatus, RaftMessage, RaftReply, RaftRequest, StatusRequest,
 };
 use crate::raft::network::snapshot_transfer::Receiver;
-use crate::raft::offline::survivor;
 use crate::raft::peers::probation::Probation;
 use crate::raft::peers::upgrade::LevelUpgrade;
 use crate::raft::peers::{MemberStatus, PeerStatuses};
@@ -611,7 +611,7 @@ impl Parts {
     async fn answer(&self, request: RaftRequest) -> RaftReply {
         let raft = &self.raft;
         let refused = |error: &dyn std::error::Error| RaftReply::Refused(error.to_string());
-        if self.options.group == GroupId::METADATA && survivor::is_outlived(&request, &self.log) {
+        if survivor::is_outlived(&request, &self.log) {
             return RaftReply::Refused("the cluster was recovered without the sender".into());
         }
         self.elections.note(&request);

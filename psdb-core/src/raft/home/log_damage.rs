@@ -210,12 +210,7 @@ impl StartingLog {
         };
 
         let (stream, note) = (self.group.0, frame::encode(&last));
-        let purge = Record::Purge { stream, through: last.index, note: note.clone() };
-        self.home.wal.write(vec![purge]).await?;
-        if let Some(log) = &mut self.log {
-            log.entries = log.entries.split_off(&(last.index + 1));
-            log.floor = Some((last.index, note));
-        }
+        self.write(vec![Record::Purge { stream, through: last.index, note }]).await?;
         let group = group_name(self.group);
         tracing::warn!(%group, "the log had damaged entries, which the page file has");
         Ok(())
@@ -224,11 +219,6 @@ impl StartingLog {
     /// Replaces a lost vote, durably.
     pub(crate) async fn set_vote(&mut self, vote: Vote) -> Result<()> {
         let (stream, payload) = (self.group.0, frame::encode(&vote));
-        let slot = Record::Slot { stream, slot: VOTE_SLOT, payload: payload.clone() };
-        self.home.wal.write(vec![slot]).await?;
-        if let Some(log) = &mut self.log {
-            log.slots.insert(VOTE_SLOT, payload);
-        }
-        Ok(())
+        self.write(vec![Record::Slot { stream, slot: VOTE_SLOT, payload }]).await
     }
 }

@@ -35,6 +35,7 @@
 pub(super) mod log_damage;
 mod log_scrub;
 pub(super) mod repairs;
+pub(super) mod survivor;
 
 use crate::raft::config::GroupOptions;
 use crate::raft::engine::heartbeats::HeartbeatTimer;
@@ -495,9 +496,24 @@ pub(crate) struct StartingLog {
 impl StartingLog {
     /// Removes the entries from `from` on, durably.
     pub(crate) async fn truncate(&mut self, from: u64) -> Result<()> {
-        self.home.wal.write(vec![Record::Truncate { stream: self.group.0, from }]).await?;
-        if let Some(log) = &mut self.log {
-            log.entries.split_off(&from);
+        self.write(vec![Record::Truncate { stream: self.group.0, from }]).await
+    }
+
+    /// Writes records of this group durably, and changes this copy of the log as they do.
+    async fn write(&mut self, records: Vec<Record>) -> Result<()> {
+        self.home.wal.write(records.clone()).await?;
+        let Some(log) = &mut self.log else { return Ok(()) };
+        for record in records {
+            match record {
+                Record::Append { index, payload, .. } => drop(log.entries.insert(index, payload)),
+                Record::Truncate { from, .. } => drop(log.entries.split_off(&from)),
+                Record::Purge { through, note, .. } => {
+                    log.entries = log.entries.split_off(&(through + 1));
+                    log.floor = Some((through, note));
+                }
+                Record::Slot { slot, payload, .. } => drop(log.slots.insert(slot, payload)),
+                Record::Forget { .. } => *log = RecoveredStream::default(),
+            }
         }
         Ok(())
     }

@@ -15,7 +15,7 @@
 //! **Not supported:** finding out whether the last entries of the log were committed. In a group
 //! with one replica all of them were.
 
-pub(super) mod survivor;
+mod survivor;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

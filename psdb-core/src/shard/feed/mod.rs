@@ -55,6 +55,9 @@ const MAX_RAISE_MILLIS: u64 = 10_000;
 /// How many clearings a feed lists.
 const CLEARINGS: usize = 64;
 
+/// More counts than a surviving replica can have missed.
+const LOST_COUNTS: u64 = 1 << 32;
+
 /// The key of a piece.
 type Key = [u8; 20];
 
@@ -250,6 +253,18 @@ impl Feed {
         let oldest = self.segments.remove(0);
         self.raise_floor(oldest.last, oldest.latest, now);
         Ok(trees.drop_tree(&oldest.tree)?)
+    }
+
+    /// Drops all records, and moves the floor past every place that a reader can have.
+    fn break_off(&mut self, trees: &mut Store, at: Position) -> Result<(), StateError> {
+        while !self.segments.is_empty() {
+            self.drop_oldest(trees, at.time)?;
+        }
+        self.count += LOST_COUNTS;
+        self.time = self.next_time(at.time);
+        self.raise_floor(Stamp { count: self.count, tag: self.time.0 }, self.time, at.time);
+        self.notifier.announce(at.index);
+        Ok(())
     }
 
     /// Drops the first records of the oldest segment, if that was made for a higher retention. It
@@ -455,6 +470,18 @@ impl Shard {
                 }
                 Ok(())
             })?;
+        }
+        Ok(Response::Changed { removed: 0 })
+    }
+
+    /// Gives all readers of all feeds a gap.
+    pub(super) fn break_feeds(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+    ) -> Result<Response, StateError> {
+        for id in self.with_feed.clone() {
+            self.change_feed(id, &mut |feed| feed.break_off(trees, at))?;
         }
         Ok(Response::Changed { removed: 0 })
     }

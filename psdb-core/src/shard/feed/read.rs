@@ -92,7 +92,10 @@ impl Feed {
     }
 
     fn gap(&self) -> Error {
-        Error::feed_gap(&format!("the retention has dropped the changes before {}", self.since))
+        let since = self.since;
+        Error::feed_gap(&format!(
+            "the retention or a recovery has dropped the changes before {since}"
+        ))
     }
 }
 

@@ -15,6 +15,7 @@
 
 mod conflict;
 mod intent;
+mod log_tail;
 mod order;
 mod receipts;
 mod recent;
@@ -42,6 +43,8 @@ use intent::{Effects, StoredIntent, changes_of};
 
 pub(crate) use conflict::ReadSet;
 pub(crate) use intent::{Intent, Intents};
+pub(crate) use log_tail::LogTail;
+pub use log_tail::PartialTransaction;
 pub(crate) use receipts::Known;
 pub(super) use receipts::{drop_notes, has_forgotten_names, known_name, skip_time};
 pub(crate) use recent::Recent;

@@ -38,6 +38,8 @@ pub enum Feature {
     ClockJumps,
     /// The options of a request are in its envelope.
     Envelopes,
+    /// A shard can continue from one replica, and then get its other replicas back.
+    ShardRecovery,
 }
 
 impl Feature {
@@ -55,7 +57,8 @@ impl Feature {
             | Feature::DeletionById
             | Feature::DatabaseReceipts
             | Feature::ClockJumps
-            | Feature::Envelopes => 5,
+            | Feature::Envelopes
+            | Feature::ShardRecovery => 5,
         }
     }
 

@@ -3,7 +3,8 @@
 //! The lost masters may have used numbers that the survivor has never seen. So each generation has
 //! a range of its own for the terms of the masters, the epochs of the map, the ids of databases,
 //! clear tokens, and the versions of indexes and users. The upper half of such a number is its
-//! generation.
+//! generation. A shard that was recovered from one replica has generations of its own, for its
+//! terms.
 //!
 //! **See also:** `master::recovery`.
 

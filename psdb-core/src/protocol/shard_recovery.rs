@@ -1,0 +1,61 @@
+//! What a surviving worker asks the masters, so that it can continue shards alone.
+//!
+//! **See also:** `worker::survivor`, which asks; `master::recovery::shards`, which decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{DatabaseInfo, Heartbeat};
+use crate::types::{Epoch, LogIndex, NodeId, ShardId};
+
+/// The content of [`super::MasterRequest::RecoverShards`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ShardRecovery {
+    /// The survivor.
+    pub worker: Heartbeat,
+    /// The names of the workers that the operator has given up.
+    pub lost: Vec<String>,
+    /// The replicas of the survivor that can be read.
+    pub replicas: BTreeMap<ShardId, SurvivingReplica>,
+}
+
+/// A replica that does not run, as its log has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SurvivingReplica {
+    /// Its Raft id.
+    pub(crate) id: NodeId,
+    /// The voters of its group: one set, or two during a change.
+    pub(crate) voters: Vec<BTreeSet<NodeId>>,
+    /// Its last entry.
+    pub(crate) last: LogIndex,
+}
+
+/// The decision of the masters on a [`ShardRecovery`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RecoveryDecision {
+    /// They cannot decide yet, for this reason.
+    Waits(String),
+    /// Nothing is recovered, for this reason.
+    Refused(String),
+    /// The map has the survivor as the only replica of some shards.
+    Granted {
+        /// The epoch of that map.
+        epoch: Epoch,
+        /// These shards.
+        shards: Vec<ShardId>,
+        /// The databases on them.
+        databases: Vec<KnownDatabase>,
+    },
+}
+
+/// A database as the masters know it. A surviving replica may have missed any of this.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KnownDatabase {
+    pub(crate) info: DatabaseInfo,
+    /// The version of its definitions.
+    pub(crate) version: u64,
+    /// The token of its last clearing.
+    pub(crate) cleared: Option<u64>,
+}

@@ -1,0 +1,117 @@
+//! What an operator can do with the directory of a stopped worker: continue the shards whose
+//! other workers are lost.
+//!
+//! This changes no replica. It leaves a note, and the worker asks the masters at its next start.
+//!
+//! **See also:** `survivor`, which does that.
+
+use std::path::{Path, PathBuf};
+
+use super::survivor::SurvivorNote;
+use crate::env::Env;
+use crate::raft::{Offline, begins_after};
+use crate::shard::{LogTail, PartialTransaction, TransactionStep};
+use crate::sorted::SortedMap;
+use crate::storage::{Identity, RecoveredStream, check_not_discarded, write_note};
+use crate::types::{Address, Error, GroupId, Result, ShardId, Timestamp};
+
+/// The directory of a worker that does not run. It is locked until this is dropped.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub struct StoppedWorker {
+    offline: Offline,
+    path: PathBuf,
+    name: String,
+    replicas: Vec<(ShardId, Result<StoppedReplica>)>,
+    commits: Vec<(ShardId, TransactionStep)>,
+    partial: Vec<PartialTransaction>,
+}
+
+/// A replica in the directory of a [`StoppedWorker`].
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StoppedReplica {
+    /// The time of its last write. Later ones are lost if the shard continues from it.
+    pub last_change: Timestamp,
+    /// The peer addresses of the members of its group, with its own.
+    pub members: Vec<Address>,
+}
+
+impl StoppedWorker {
+    /// Locks and reads a directory. This blocks, and changes no data.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DirectoryInUse`]; [`Error::WrongIdentity`] if it is not that of a worker with
+    /// replicas; [`Error::Corrupt`], [`Error::Storage`].
+    pub fn open(env: &Env, path: &Path) -> Result<StoppedWorker> {
+        let no_worker = || Error::WrongIdentity {
+            path: path.display().to_string(),
+            reason: "it has no replicas of a worker; name the directory of one".into(),
+            stale: false,
+        };
+        let name = Identity::read(env, path)?.ok_or_else(no_worker)?.node;
+        let offline = Offline::open(env, path)?;
+        check_not_discarded(offline.env(), path)?;
+
+        let (mut replicas, mut tails) = (Vec::new(), SortedMap::new());
+        for (group, log) in offline.log()?.1 {
+            let shard = group.shard().ok_or_else(no_worker)?;
+            let Some(read) = read_replica(&offline, group, &log).transpose() else { continue };
+            let keep_tail = |(replica, tail)| {
+                tails.insert(shard, tail);
+                replica
+            };
+            replicas.push((shard, read.map(keep_tail)));
+        }
+        if replicas.is_empty() {
+            return Err(no_worker());
+        }
+        let (commits, partial) = LogTail::compare(&tails);
+        Ok(StoppedWorker { offline, path: path.to_owned(), name, replicas, commits, partial })
+    }
+
+    /// The worker's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Its replicas. One that cannot be read has the reason, and is not recovered.
+    pub fn replicas(&self) -> &[(ShardId, Result<StoppedReplica>)] {
+        &self.replicas
+    }
+
+    /// The committed transactions that some of its replicas have, and others lack.
+    pub fn partial_transactions(&self) -> &[PartialTransaction] {
+        &self.partial
+    }
+
+    /// Makes the worker continue, from its next start on, the shards that have no majority without
+    /// the workers with these names. A later call replaces an earlier one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidRequest`] if `lost` is empty, or has this worker; [`Error::Storage`].
+    pub fn recover(self, lost: Vec<String>) -> Result<()> {
+        if lost.is_empty() || lost.contains(&self.name) {
+            let reason = format!("name the lost workers; '{}' is the survivor", self.name);
+            return Err(Error::InvalidRequest { reason });
+        }
+        let note = SurvivorNote { lost, commits: self.commits, partial: self.partial };
+        write_note(self.offline.env(), &self.path, SurvivorNote::FILE_NAME, &note)
+    }
+}
+
+/// Reads a replica, if it has entries.
+fn read_replica(
+    offline: &Offline,
+    group: GroupId,
+    log: &RecoveredStream,
+) -> Result<Option<(StoppedReplica, LogTail)>> {
+    let Some(end) = offline.log_end(group, log)? else { return Ok(None) };
+    let tail = LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), end.time);
+    let mut tail = tail.map_err(|error| error.to_public())?;
+    Offline::visit_commands(log, &mut |time, command| tail.add(time, command));
+    let members = end.members.into_values().collect();
+    Ok(Some((StoppedReplica { last_change: end.time, members }, tail)))
+}

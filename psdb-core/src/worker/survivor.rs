@@ -1,0 +1,150 @@
+//! Continues shards alone, after an operator has given up their other workers.
+//!
+//! ```text
+//! the note of `stopped` ─► ask the masters ─┬─ granted ─► the log of each shard gets new members
+//!      no replica runs meanwhile            └─ refused ─► nothing changes
+//!                                                          then the note is removed
+//! ```
+//! The replica may lack the last entries. So its first commands are those that others know it
+//! should have had: commits of transactions, new databases, clearings and definitions.
+//!
+//! Invariants:
+//! 1. No replica runs while the note exists. So the logs are as `stopped` has read them.
+//! 2. After a crash at any moment, the next start has the same result.
+//!
+//! **See also:** `master::recovery::shards`, `raft::home::survivor`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Core;
+use crate::protocol::{
+    KnownDatabase, MasterRequest, MasterResponse, RecoveryDecision, ShardRecovery, SurvivingReplica,
+};
+use crate::raft::LogEnd;
+use crate::shard::{Command, PartialTransaction, TransactionStep};
+use crate::sorted::{Gather as _, SortedMap};
+use crate::transport::Service;
+use crate::transport::leader_caller::LeaderCaller;
+use crate::types::{Address, Error, GroupId, NodeId, Result, ShardId};
+
+/// How long the masters may take. They wait for the lost workers first.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The order of an operator, in the directory of the survivor.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SurvivorNote {
+    /// The names of the lost workers.
+    pub(super) lost: Vec<String>,
+    /// The commits of transactions that a shard lacks, and another one has.
+    pub(super) commits: Vec<(ShardId, TransactionStep)>,
+    pub(super) partial: Vec<PartialTransaction>,
+}
+
+impl SurvivorNote {
+    pub(super) const FILE_NAME: &str = "survivor";
+
+    /// The first commands of a shard that continues alone.
+    fn commands(&self, shard: ShardId, databases: &[KnownDatabase]) -> Vec<Command> {
+        let commits = self.commits.iter().filter(|(lacking, _)| *lacking == shard);
+        let mut commands: Vec<Command> =
+            commits.map(|(_, step)| Command::Transaction(Box::new(step.clone()))).collect();
+        for known in databases.iter().filter(|known| known.info.shards.contains(&shard)) {
+            let (database, definitions) = (known.info.id, known.info.indexes.clone());
+            commands.push(Command::Open { database, indexes: definitions.clone() });
+            commands.extend(known.cleared.map(|token| Command::Clear { database, token }));
+            commands.push(Command::SetIndexes { database, version: known.version, definitions });
+        }
+        commands.push(Command::LogWasLost);
+        commands
+    }
+
+    /// Logs the transactions of which these shards lack a part, with the names of the databases.
+    fn report(&self, shards: &[ShardId], databases: &[KnownDatabase]) {
+        let name = |id| databases.iter().find(|it| it.info.id == id).map(|it| &it.info.name);
+        for PartialTransaction { time, documents, missing_on } in &self.partial {
+            let documents = documents.iter().map(|(database, id)| {
+                format!("{} {:?}", name(*database).unwrap_or(&database.to_string()), id.as_str())
+            });
+            let documents = documents.collect::<Vec<_>>().join(", ");
+            for shard in missing_on.iter().filter(|shard| shards.contains(shard)) {
+                tracing::warn!(%time, %shard, %documents, "a shard has lost its part of a transaction");
+            }
+        }
+    }
+}
+
+/// A recovery that the masters have not decided yet.
+pub(super) struct Survivor {
+    note: SurvivorNote,
+    replicas: SortedMap<ShardId, (NodeId, LogEnd)>,
+}
+
+impl Survivor {
+    /// Reads the note of this worker's directory, if there is one.
+    pub(super) async fn read(core: &Core) -> Result<Option<Survivor>> {
+        let Some(note) = core.directory.read_note(SurvivorNote::FILE_NAME).await? else {
+            return Ok(None);
+        };
+        let mut replicas = SortedMap::new();
+        for (shard, id) in core.replicas.ids_in_log() {
+            match core.replicas.home().log_end(GroupId::of_shard(shard)).await {
+                Ok(end) => {
+                    let end = end.filter(|end| end.members.contains_key(&id));
+                    replicas.extend(end.map(|end| (shard, (id, end))));
+                }
+                Err(error) => tracing::error!(%shard, %error, "a replica cannot be recovered"),
+            }
+        }
+        Ok(Some(Survivor { note, replicas }))
+    }
+
+    /// Asks the masters for their decision.
+    pub(super) async fn ask(
+        &self,
+        core: &Core,
+        (masters, addresses): (&LeaderCaller, &[Address]),
+    ) -> Result<RecoveryDecision> {
+        let replicas = self.replicas.iter().map(|(shard, (id, end))| {
+            (*shard, SurvivingReplica { id: *id, voters: end.voters.clone(), last: end.index() })
+        });
+        let (worker, lost) = (core.heartbeat(), self.note.lost.clone());
+        let request = ShardRecovery { worker, lost, replicas: replicas.gather() };
+        let request = MasterRequest::RecoverShards(Box::new(request));
+        let (what, group) = ("the masters", GroupId::METADATA);
+        let answer =
+            masters.call(what, Service::Master, group, addresses, &request, DECISION_TIMEOUT);
+        match answer.await {
+            Ok(MasterResponse::RecoveryDecided(decision)) => Ok(*decision),
+            Ok(_) => Err(Error::unexpected_response(what)),
+            // Masters of release 0.1.2 cannot read the request.
+            Err(error @ Error::InvalidRequest { .. }) => {
+                Ok(RecoveryDecision::Refused(error.to_string()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Carries out a decision, and removes the note.
+    pub(super) async fn finish(self, core: &Core, decision: RecoveryDecision) -> Result<()> {
+        let worker = &core.options.name;
+        match decision {
+            RecoveryDecision::Granted { epoch, shards, databases } => {
+                self.note.report(&shards, &databases);
+                for (shard, (id, end)) in self.replicas.iter().filter(|it| shards.contains(it.0)) {
+                    let group = (GroupId::of_shard(*shard), end);
+                    let commands = self.note.commands(*shard, &databases);
+                    core.replicas.home().continue_alone(group, *id, commands).await?;
+                    core.replicas.refuse_orders_before(*shard, epoch);
+                    let last_write = end.time;
+                    tracing::warn!(%worker, %shard, %last_write, "a shard continues from this worker");
+                }
+            }
+            RecoveryDecision::Refused(reason) | RecoveryDecision::Waits(reason) => {
+                tracing::error!(%worker, "this worker recovers no shard: {reason}");
+            }
+        }
+        core.directory.remove_note(SurvivorNote::FILE_NAME).await
+    }
+}
