@@ -206,6 +206,7 @@ pub(crate) fn verify_backup(py: Python<'_>, directory: PathBuf) -> PyResult<Call
             "began_at": done.began_at.to_string(),
             "databases": databases.collect::<serde_json::Map<_, _>>(),
             "bytes": done.bytes,
+            "skipped_backup": done.skipped_backup,
         }))
     }))
 }

@@ -112,13 +112,7 @@ impl Runner {
         }
         let done = show(&mut self.output, "restored", progress, restore.into_future()).await?;
 
-        if let Some(skipped) = done.skipped_backup {
-            self.output.note(&format!(
-                "backup {skipped} was interrupted or has lost its manifest, so the older backup {} \
-                 was restored",
-                done.number
-            ));
-        }
+        note_skipped(&mut self.output, done.skipped_backup, done.number, "restored");
         for (name, shards) in &done.with_fewer_shards {
             self.output.note(&format!(
                 "'{name}' has {}, and a new database would get {1}; to spread it, delete it and \
@@ -245,7 +239,18 @@ pub(crate) async fn verify(output: &mut Output, trial: &Verify) -> Done {
     answer(output, &verified?)
 }
 
+/// Says that backup `number` is not the last one that was begun.
+fn note_skipped(output: &mut Output, skipped: Option<u64>, number: u64, done: &str) {
+    if let Some(skipped) = skipped {
+        output.note(&format!(
+            "backup {skipped} is not complete or has lost its manifest, so the older backup \
+             {number} was {done}"
+        ));
+    }
+}
+
 fn answer(output: &mut Output, verified: &VerifiedBackup) -> Done {
+    note_skipped(output, verified.skipped_backup, verified.number, "verified");
     let documents: u64 = verified.databases.iter().map(|(_, documents)| documents).sum();
     let text = format!(
         "Backup {} of {} can be restored: {}, {}, {} in {}{}",
@@ -269,6 +274,7 @@ fn answer(output: &mut Output, verified: &VerifiedBackup) -> Done {
         ("bytes", verified.bytes.into()),
         ("spread_ms", millis(verified.spread)),
         ("restored_in_ms", millis(verified.restored_in)),
+        ("skipped_backup", verified.skipped_backup.map_or(Json::Null, Json::from)),
     ];
 
     let failed: Vec<String> = verified.failed_checks.iter().map(describe).collect();

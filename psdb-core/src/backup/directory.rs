@@ -212,9 +212,16 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<
     }
 }
 
-/// The last backup that has written documents, whether it is complete or not.
-pub(crate) fn last_begun(disk: &dyn Disk, path: &Path) -> Option<u64> {
-    disk.list(path).ok()?.iter().filter_map(|name| Some(documents_of(name)?.0)).max()
+/// The last backup that has written documents, if it is later than the one that was `found` although
+/// no number was `wanted`.
+pub(crate) fn skipped(
+    disk: &dyn Disk,
+    path: &Path,
+    wanted: Option<u64>,
+    found: u64,
+) -> Option<u64> {
+    let begun = disk.list(path).ok()?.iter().filter_map(|name| Some(documents_of(name)?.0)).max();
+    begun.filter(|begun| wanted.is_none() && *begun > found)
 }
 
 /// The file that has a block.

@@ -33,7 +33,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use directory::{BackupDirectory, Reusable, check_files, hold, last_begun, path_of};
+pub(crate) use directory::{BackupDirectory, Reusable, check_files, hold, path_of, skipped};
 pub(crate) use documents::{DocumentFile, read_block};
 pub(crate) use manifest::SavedBackup;
 pub use manifest::{Manifest, SavedBlock, SavedDatabase};

@@ -114,6 +114,11 @@ async fn a_restore_says_that_the_newest_manifest_is_lost() {
     let empty = Cluster::memory().await.expect("opens");
     let restored = restore(&empty, &disk).await.expect("restores");
     assert_eq!((restored.number, restored.skipped_backup), (1, Some(2)));
+
+    tokio::time::resume();
+    let verify = || Cluster::verify_backup(DIRECTORY).on_disk(Arc::new(disk.clone()));
+    assert_eq!(verify().await.expect("it is sound").skipped_backup, Some(2));
+    assert_eq!(verify().number(1).await.expect("it is sound").skipped_backup, None);
 }
 
 /// A backup that is written while clients write can be restored into clusters of other sizes, and

@@ -270,3 +270,4 @@ class VerifiedBackup(TypedDict):
     began_at: str
     databases: dict[str, int]
     bytes: int
+    skipped_backup: int | None

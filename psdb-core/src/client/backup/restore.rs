@@ -93,8 +93,8 @@ pub struct RestoreSummary {
     pub with_fewer_shards: Vec<(String, u32)>,
     /// How many shards a new database gets in this cluster.
     pub default_shards: u32,
-    /// The number of a later backup that was passed over, because it has no manifest: it was
-    /// interrupted, or that file is lost. `None` after [`Restore::number`].
+    /// The number of a later backup that was passed over, because it has no manifest: it is
+    /// not complete, or that file is lost. `None` after [`Restore::number`].
     pub skipped_backup: Option<u64>,
     /// How long it took.
     pub took: Duration,
@@ -193,10 +193,11 @@ impl Restore {
         let begun = env.instant();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
         let read = move || {
-            let held = backup::hold(&*disk, &path, number)?;
-            Ok::<_, Error>((held, backup::last_begun(&*disk, &path).filter(|_| number.is_none())))
+            let (saved, held) = backup::hold(&*disk, &path, number)?;
+            let skipped = backup::skipped(&*disk, &path, number, saved.manifest.number);
+            Ok::<_, Error>((saved, held, skipped))
         };
-        let ((saved, _held), last_begun) = env.blocking(read).await?;
+        let (saved, _held, skipped_backup) = env.blocking(read).await?;
         let SavedBackup { manifest, is_partial, .. } = &saved;
 
         let databases = self.chosen(manifest)?;
@@ -240,7 +241,7 @@ impl Restore {
         Ok(RestoreSummary {
             with_fewer_shards: fewer.map(|it| (it.name.clone(), it.shards)).collect(),
             default_shards,
-            skipped_backup: last_begun.filter(|begun| *begun > manifest.number),
+            skipped_backup,
             number: manifest.number,
             is_partial: *is_partial,
             databases: names,
