@@ -52,6 +52,13 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
         report.mend_log(&offline, directory);
     }
     let (log, streams) = read_log(&offline, &mut report.damages)?.unzip();
+    if log.is_none() && !repair {
+        report.lines.push(
+            "the log cannot be read. A node with other replicas repairs it when it starts; \
+             otherwise restore a backup, or run `check --repair`, which may drop writes"
+                .into(),
+        );
+    }
     let streams = streams.unwrap_or_default();
     let damaged = damaged_entries(&streams);
     if damaged > 0 && report.damages.is_empty() {
@@ -61,6 +68,7 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
     let prepared = decide_prepared(&offline, directory, streams, report.damages.is_empty())?;
 
     let Report { mut lines, files, repaired, unrepaired, damages } = report;
+    let was_repaired = !repaired.is_empty();
     let mut fields = vec![
         ("files", Json::List(files)),
         ("repaired", Json::List(repaired)),
@@ -73,7 +81,7 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
     }
     lines.extend(prepared.line("the nodes decide them when they run"));
     if damages.is_empty() && damaged == 0 {
-        lines.push("no damage found".into());
+        lines.push(if was_repaired { "no damage is left" } else { "no damage found" }.into());
     }
 
     answer(output, "check", lines, fields, &damages)

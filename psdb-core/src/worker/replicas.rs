@@ -192,11 +192,23 @@ impl Replicas {
         let builds = |group: &Group<Shard>| group.look(|shard| shard.next_build(1).is_some()).1;
         full.into_iter()
             .chain(self.repairs().findings())
+            .chain(self.beyond_repair())
             .chain(self.without_room(Symptom::WritesRefused, |group| !group.is_only_member()))
             .chain(self.without_room(Symptom::IndexWaits, builds))
             .chain(self.left_behind())
             .chain(self.lagging())
             .collect()
+    }
+
+    /// The damaged replicas that cannot start, and have no peer to copy from.
+    fn beyond_repair(&self) -> Vec<Finding> {
+        let damaged = self.unusable().into_keys().filter(|shard| self.is_damaged(*shard));
+        let finding = |shard| {
+            let error = self.only_replica_error(shard)?;
+            let rest = format!("(shard {shard}): {error}; not rebuilt: it is the only replica");
+            Some(Symptom::Damaged.finding(rest))
+        };
+        damaged.filter_map(finding).collect()
     }
 
     /// The shards that lead here, refuse to grow, and meet a condition.

@@ -69,14 +69,16 @@ pub(crate) fn loss_in(
         Some(index) => format!("entry {index} of {} is damaged", group_name(group)),
         None => return None,
     };
-    let reason = format!("{what}; {}", cure(dir));
+    let reason = format!(
+        "{what}; a running node copies that from another replica. If there is none, {}",
+        cure(dir)
+    );
     Some(Error::Corrupt { path: dir.join("wal").display().to_string(), offset: 0, reason })
 }
 
 fn cure(dir: &Path) -> String {
     format!(
-        "if there is no other replica, restore a backup, or run `psdb check --repair {}`, which \
-         drops the writes from there on",
+        "restore a backup, or run `psdb check --repair {}`, which drops the writes from there on",
         dir.display()
     )
 }
@@ -160,7 +162,10 @@ pub(super) fn replace_if_safe(
         Error::Corrupt { path, offset, reason }
             if !is_safe || is_planted(PlantedBug::DamagedLogStops) =>
         {
-            let reason = format!("{reason}; {}. Otherwise replace this node", cure(dir));
+            let reason = format!(
+                "{reason}; if there is no other replica, {}. Otherwise replace this node",
+                cure(dir)
+            );
             Err(Error::Corrupt { path, offset, reason })
         }
         error => {

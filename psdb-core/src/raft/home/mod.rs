@@ -277,11 +277,12 @@ impl LogHome {
     /// replica would help.
     pub(crate) fn needs_copy(&self, group: GroupId, error: &Error) -> Option<RecoveredStream> {
         let Error::Corrupt { path, .. } = error else { return None };
-        let log = self.replicas.lock().get(&group)?.log.clone()?;
         // tidy-allow(error-text): the path of a file is no wording
         let is_page_file = *path == self.place(group).path().display().to_string();
-        let has_loss = || has_lost_vote(&log) || damaged_entries(&log).next().is_some();
-        (is_page_file || has_loss()).then_some(log)
+        let replicas = self.replicas.lock();
+        let log = replicas.get(&group)?.log.as_ref()?;
+        let has_loss = || has_lost_vote(log) || damaged_entries(log).next().is_some();
+        (is_page_file || has_loss()).then(|| log.clone())
     }
 
     /// Returns what is known about damage in the page files, and about its repair.
