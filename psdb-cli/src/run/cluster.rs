@@ -243,7 +243,16 @@ impl Summary {
             with_timeout("the masters", client.releases()),
             with_timeout("the shards", client.list_databases()),
         );
-        Ok(Summary { cluster: cluster?, releases: releases?, databases, stopped })
+        let (cluster, mut releases) = (cluster?, releases?);
+
+        // Nodes may have started while `status` waited for them.
+        let has_told = |name: &String| releases.get(name).is_some_and(Option::is_some);
+        let masters = cluster.masters.iter().map(|master| &master.name);
+        let mut names = masters.chain(cluster.workers.iter().map(|worker| &worker.name));
+        if cluster.is_healthy() && !names.all(has_told) {
+            releases = with_timeout("the masters", client.releases()).await?;
+        }
+        Ok(Summary { cluster, releases, databases, stopped })
     }
 
     /// What keeps the cluster from being healthy.

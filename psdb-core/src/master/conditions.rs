@@ -20,6 +20,7 @@ use crate::metadata::Metadata;
 use crate::protocol::{Condition, Finding, NodeCheck, NodeProblem, Symptom, WorkerStatus};
 use crate::raft::{BASE_LEVEL, LogHome};
 use crate::sorted::{Sort as _, SortedMap};
+use crate::types::NodeId;
 
 /// After this time a worker's report is forgotten.
 const REPORT_LIFETIME: Duration = Duration::from_secs(15);
@@ -88,7 +89,7 @@ impl Core {
         let mut damaged = self.group.findings_of_peers().await;
         let own = self.repairs.finding(self.group.id());
         damaged.extend(own.map(|finding| (self.group.node(), finding.into())));
-        let now = self.env.instant();
+        let (now, metadata) = (self.env.instant(), self.group.state());
 
         // How far each node's clock is ahead of this master's.
         let names = self.admission.names();
@@ -108,7 +109,9 @@ impl Core {
         let mut problems: Vec<_> =
             full.map(|node| NodeProblem { node: node.clone(), problem: problem.clone() }).collect();
         for (name, report) in &*self.conditions.lock() {
-            if now.elapsed_since(report.at) < REPORT_LIFETIME {
+            // A worker that the masters refuse sends reports, too.
+            let is_member = metadata.worker(NodeId::from_name(name)).is_some();
+            if is_member && now.elapsed_since(report.at) < REPORT_LIFETIME {
                 clocks.insert(name.clone(), report.ahead_millis);
                 let is_old = report.level < self.group.level();
                 let old = is_old.then(|| Symptom::OldRelease.finding("the cluster needs").into());
@@ -121,7 +124,7 @@ impl Core {
             |(node, problem)| Some(NodeProblem { node: names.get(&node)?.clone(), problem });
         problems.extend(damaged.into_iter().filter_map(named));
         problems.extend(wrong_clocks(&clocks));
-        problems.extend(too_few_replicas(&self.group.state()));
+        problems.extend(too_few_replicas(&metadata));
         // The master and the worker of one node may report the same.
         problems.dedup();
         problems.sort_small_by(|a, b| a.node.cmp(&b.node));

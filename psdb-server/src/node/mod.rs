@@ -94,7 +94,7 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
     });
     if node.handler.master.is_some() {
         tokio::spawn(apply_password_reset(node.directory.clone(), node.client.clone()));
-        tokio::spawn(layout::warn_if_ignored(node.handler.clone(), settings.given_layout));
+        tokio::spawn(layout::warn_if_ignored(Arc::downgrade(&node.handler), settings.given_layout));
     }
     if let Some(first_user) = first_user {
         tokio::spawn(first_user.create(access.clone(), node.client.clone()));

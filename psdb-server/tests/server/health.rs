@@ -112,3 +112,35 @@ async fn stop_a_watched_node() -> Duration {
     assert_eq!(cluster.node("m1").end().await.code(), Some(0));
     begun.elapsed()
 }
+
+/// Nothing writes meanwhile, so only a test of the disk can notice it.
+#[tokio::test]
+async fn a_node_whose_log_has_vanished_is_not_ready() {
+    let cluster = Processes::start(1, 1, 1).await;
+    let worker = &cluster.clients["w1"];
+    until(worker, ServingStatus::Serving).await;
+
+    let mut health = HealthClient::new(channel(worker).await);
+    std::fs::remove_dir_all(cluster.directory().join("w1/wal")).expect("removes");
+    // The node may have ended already.
+    let answer = health.check(HealthCheckRequest { service: READY.to_owned() }).await;
+    assert!(!answer.is_ok_and(|it| it.into_inner().status() == ServingStatus::Serving));
+}
+
+#[tokio::test]
+async fn a_master_warns_of_settings_that_its_cluster_ignores() {
+    let mut cluster = Processes::start(1, 1, 2).await;
+    until(&cluster.clients["m1"], ServingStatus::Serving).await;
+    cluster.node("m1").stop("-TERM").await;
+    assert!(!cluster.nodes["m1"].errors().contains("has no effect"));
+
+    cluster.node("m1").remove_arguments(&["--shards", "2"]);
+    cluster.node("m1").add_flags(&["--shards", "5"]);
+    cluster.node("m1").start().await;
+    eventually("it warns", CHANGE_TIMEOUT, || async {
+        let log = cluster.nodes["m1"].errors();
+        let warning = "--shards 5 has no effect: this cluster began with --shards 2";
+        if log.contains(warning) { Ok(()) } else { Err(log) }
+    })
+    .await;
+}

@@ -411,3 +411,22 @@ async fn a_recovery_leaves_the_workers_of_the_release_in_the_cluster() {
         cluster.node("m1").kill();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_of_the_release_cannot_join_a_new_cluster() {
+    let released = match Released::unpack(PREVIOUS) {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED the refused worker: {reason}"),
+    };
+    let (cluster, client) = start_with(&released, &[]).await;
+    client.finish_upgrade().await.expect("all nodes are new");
+
+    let (mut old, _) = cluster.describe_newcomer("w9");
+    old.replace_program(&released.server);
+    old.start().await;
+    assert!(!old.end().await.success());
+    assert!(old.errors().contains("the upgrade of this cluster is finished"), "{}", old.errors());
+    let status = client.status().await.expect("answers");
+    assert!(status.workers.iter().all(|worker| worker.name != "w9"));
+    assert!(status.problems.iter().all(|it| !it.to_string().contains("w9")), "{status:?}");
+}

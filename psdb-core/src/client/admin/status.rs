@@ -302,6 +302,7 @@ impl Client {
         let reply = self.router.ask_node(at, Service::Master, group, &body, self.node_timeout());
         let (answers, check) = match reply.await {
             Some(Reply::Done(MasterResponse::Checked(check))) => (true, Some(*check)),
+            Some(Reply::Failed(error)) if error.is_retryable() => (false, None),
             // Release 0.1.2 cannot read the request.
             reply => (reply.is_some(), None),
         };
