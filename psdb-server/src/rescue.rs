@@ -147,6 +147,15 @@ They are given up permanently. Writes after the last one here are lost:",
             listed(documents.iter().map(String::as_str))
         );
     }
+    let unchecked: Vec<String> =
+        worker.unchecked_shards().iter().map(ToString::to_string).collect();
+    if !unchecked.is_empty() {
+        println!(
+            "There may be more, if these shards have missed writes; the other logs do not reach \
+             back to their last one: {}",
+            unchecked.join(", ")
+        );
+    }
     println!(
         "Indexes, constraints and users are kept. Also:
   - a transaction with a shard that is not listed above may be partly there, without a report

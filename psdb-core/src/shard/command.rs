@@ -88,8 +88,8 @@ pub enum Command {
         /// The time, by the clock of the leader.
         now: Timestamp,
     },
-    /// The shard continues from a replica that may lack its last writes, so all readers of its
-    /// feeds get a gap. From level 5 on.
+    /// The shard continues from a replica that may lack its last writes. So all readers of its
+    /// feeds get a gap, and transactions that have begun get no vote. From level 5 on.
     LogWasLost,
 }
 

@@ -98,7 +98,7 @@ pub use persistence::documents_tree;
 pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
 pub use snapshot_check::ShardInspector;
-pub(crate) use transactions::{Known, LogTail, ReadSet};
+pub(crate) use transactions::{Comparison, Known, LogTail, ReadSet, Settlement};
 pub use transactions::{
     PartialTransaction, PreparedWrites, TransactionStep, committed_transactions, prepared_writes,
 };
@@ -513,7 +513,10 @@ impl StateMachine for Shard {
                 self.expire(trees, position, (database, now), documents)
             }
             Command::TrimFeeds { now } => self.trim_feeds(trees, now),
-            Command::LogWasLost => self.break_feeds(trees, position),
+            Command::LogWasLost => {
+                self.transactions.raise_floor(position.index);
+                self.break_feeds(trees, position)
+            }
             Command::FillIndex { database, index, after, max_documents } => {
                 let level = self.level;
                 self.change(database, |database| {

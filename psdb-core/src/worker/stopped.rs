@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use super::survivor::SurvivorNote;
 use crate::env::Env;
 use crate::raft::{Offline, begins_after};
-use crate::shard::{LogTail, PartialTransaction, TransactionStep};
+use crate::shard::{Comparison, LogTail, PartialTransaction};
 use crate::sorted::SortedMap;
 use crate::storage::{Identity, RecoveredStream, check_not_discarded, write_note};
 use crate::types::{Address, Error, GroupId, Result, ShardId, Timestamp};
@@ -22,8 +22,7 @@ pub struct StoppedWorker {
     path: PathBuf,
     name: String,
     replicas: Vec<(ShardId, Result<StoppedReplica>)>,
-    commits: Vec<(ShardId, TransactionStep)>,
-    partial: Vec<PartialTransaction>,
+    transactions: Comparison,
 }
 
 /// A replica in the directory of a [`StoppedWorker`].
@@ -67,8 +66,8 @@ impl StoppedWorker {
         if replicas.is_empty() {
             return Err(no_worker());
         }
-        let (commits, partial) = LogTail::compare(&tails);
-        Ok(StoppedWorker { offline, path: path.to_owned(), name, replicas, commits, partial })
+        let transactions = LogTail::compare(&tails);
+        Ok(StoppedWorker { offline, path: path.to_owned(), name, replicas, transactions })
     }
 
     /// The worker's name.
@@ -83,7 +82,13 @@ impl StoppedWorker {
 
     /// The committed transactions that some of its replicas have, and others lack.
     pub fn partial_transactions(&self) -> &[PartialTransaction] {
-        &self.partial
+        &self.transactions.partial
+    }
+
+    /// The shards that may have more such transactions: the logs of the others do not reach back
+    /// to their last write.
+    pub fn unchecked_shards(&self) -> &[ShardId] {
+        &self.transactions.unchecked
     }
 
     /// Makes the worker continue, from its next start on, the shards that have no majority without
@@ -97,7 +102,8 @@ impl StoppedWorker {
             let reason = format!("name the lost workers; '{}' is the survivor", self.name);
             return Err(Error::InvalidRequest { reason });
         }
-        let note = SurvivorNote { lost, commits: self.commits, partial: self.partial };
+        let Comparison { settlements, partial, .. } = self.transactions;
+        let note = SurvivorNote { lost, settlements, partial };
         write_note(self.offline.env(), &self.path, SurvivorNote::FILE_NAME, &note)
     }
 }
@@ -111,7 +117,7 @@ fn read_replica(
     let Some(end) = offline.log_end(group, log)? else { return Ok(None) };
     let tail = LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), end.time);
     let mut tail = tail.map_err(|error| error.to_public())?;
-    Offline::visit_commands(log, &mut |time, command| tail.add(time, command));
+    Offline::visit_commands(log, &mut |at, command| tail.add(at, command));
     let members = end.members.into_values().collect();
     Ok(Some((StoppedReplica { last_change: end.time, members }, tail)))
 }

@@ -6,7 +6,7 @@
 //!                                                          then the note is removed
 //! ```
 //! The replica may lack the last entries. So its first commands are those that others know it
-//! should have had: commits of transactions, new databases, clearings and definitions.
+//! should have had: decisions on transactions, new databases, clearings and definitions.
 //!
 //! Invariants:
 //! 1. No replica runs while the note exists. So the logs are as `stopped` has read them.
@@ -23,7 +23,7 @@ use crate::protocol::{
     KnownDatabase, MasterRequest, MasterResponse, RecoveryDecision, ShardRecovery, SurvivingReplica,
 };
 use crate::raft::LogEnd;
-use crate::shard::{Command, PartialTransaction, TransactionStep};
+use crate::shard::{Command, PartialTransaction, Settlement};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::Service;
 use crate::transport::leader_caller::LeaderCaller;
@@ -37,19 +37,24 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) struct SurvivorNote {
     /// The names of the lost workers.
     pub(super) lost: Vec<String>,
-    /// The commits of transactions that a shard lacks, and another one has.
-    pub(super) commits: Vec<(ShardId, TransactionStep)>,
+    pub(super) settlements: Vec<Settlement>,
     pub(super) partial: Vec<PartialTransaction>,
 }
 
 impl SurvivorNote {
     pub(super) const FILE_NAME: &str = "survivor";
 
-    /// The first commands of a shard that continues alone.
-    fn commands(&self, shard: ShardId, databases: &[KnownDatabase]) -> Vec<Command> {
-        let commits = self.commits.iter().filter(|(lacking, _)| *lacking == shard);
-        let mut commands: Vec<Command> =
-            commits.map(|(_, step)| Command::Transaction(Box::new(step.clone()))).collect();
+    /// The first commands of one of the shards that are `granted`.
+    fn commands(
+        &self,
+        (shard, granted): (ShardId, &[ShardId]),
+        databases: &[KnownDatabase],
+    ) -> Vec<Command> {
+        let holds = |it: &&Settlement| {
+            it.shard == shard && it.depends_on.is_none_or(|other| granted.contains(&other))
+        };
+        let steps = self.settlements.iter().filter(holds).map(|it| Box::new(it.step.clone()));
+        let mut commands: Vec<Command> = steps.map(Command::Transaction).collect();
         for known in databases.iter().filter(|known| known.info.shards.contains(&shard)) {
             let (database, definitions) = (known.info.id, known.info.indexes.clone());
             commands.push(Command::Open { database, indexes: definitions.clone() });
@@ -134,7 +139,7 @@ impl Survivor {
                 self.note.report(&shards, &databases);
                 for (shard, (id, end)) in self.replicas.iter().filter(|it| shards.contains(it.0)) {
                     let group = (GroupId::of_shard(*shard), end);
-                    let commands = self.note.commands(*shard, &databases);
+                    let commands = self.note.commands((*shard, &shards), &databases);
                     core.replicas.home().continue_alone(group, *id, commands).await?;
                     core.replicas.refuse_orders_before(*shard, epoch);
                     let last_write = end.time;

@@ -30,7 +30,8 @@ const PARTS: u64 = 3;
 const SAFE: u64 = 5;
 
 pub(crate) async fn loss_workload(world: World) {
-    let raft = if world.random_below(2) == 0 { short_logs() } else { RaftConfig::default() };
+    let has_short_logs = world.random_below(2) == 0;
+    let raft = if has_short_logs { short_logs() } else { RaftConfig::default() };
     let builder = world.cluster().masters(3).workers(3).replicas(3).shards(3).raft(raft);
     let cluster = builder.start().await.expect("starts");
     let client = cluster.client_named("outside").with_timeout(RECOVERY);
@@ -43,11 +44,10 @@ pub(crate) async fn loss_workload(world: World) {
     cluster.settle(RECOVERY).await.expect("settles");
 
     let begun = write_until_the_loss(&world, &cluster, &notes).await;
-    let reported = recover(&world, &cluster).await;
+    let (reported, is_complete) = recover(&world, &cluster).await;
+    assert!(is_complete || has_short_logs, "no log is purged, so all can be checked");
 
-    let client = cluster.client_named("later").with_timeout(RECOVERY);
     until_healthy(&world, &client).await;
-    let notes = client.database("notes");
     for number in 0..begun {
         let mut found = BTreeSet::new();
         for id in (0..PARTS).map(|part| format!("{number}-{part}")) {
@@ -57,7 +57,8 @@ pub(crate) async fn loss_workload(world: World) {
         assert!(is_whole || number >= SAFE, "transaction {number} is lost");
         let is_reported = found.iter().any(|id| reported.contains(id));
         let is_partial = !is_whole && !found.is_empty();
-        assert_eq!(is_partial, is_reported, "transaction {number} has {found:?}: {reported:?}");
+        let is_right = is_partial == is_reported || is_partial && !is_complete;
+        assert!(is_right, "transaction {number} has {found:?}; reported: {is_reported}");
     }
 
     let resumed = async { notes.watch().after(&token).await?.next().await.expect("it answers") };
@@ -107,14 +108,15 @@ async fn write_until_the_loss(world: &World, cluster: &Cluster, notes: &Database
         () = lose => {}
         _ = join_all([write(), write(), write()]) => {}
     }
-    // No request of these writers is on its way afterwards.
+    // Their client goes on, and may still send votes and commits.
     world.sleep(Duration::from_secs(1)).await;
     cluster.heal();
     next.get()
 }
 
-/// Does what the manual says. Returns the documents of the transactions that are partly there.
-async fn recover(world: &World, cluster: &Cluster) -> BTreeSet<String> {
+/// Does what the manual says. Returns the documents of the transactions that are partly there,
+/// and whether the survivor knows all of them.
+async fn recover(world: &World, cluster: &Cluster) -> (BTreeSet<String>, bool) {
     if world.random_below(2) == 0 {
         for master in ["master-1", "master-2", "master-3"] {
             cluster.crash(master).await.expect("crashes");
@@ -129,6 +131,7 @@ async fn recover(world: &World, cluster: &Cluster) -> BTreeSet<String> {
     let worker = StoppedWorker::open(&disk_of(cluster, SURVIVOR).await, &path).expect("opens");
     let documents = worker.partial_transactions().iter().flat_map(|it| &it.documents);
     let reported = documents.map(|(_, id)| id.as_str().to_owned()).collect();
+    let is_complete = worker.unchecked_shards().is_empty();
     worker.recover(LOST.map(String::from).into()).expect("leaves its note");
 
     // A crash comes at some sync of the recovery, or at some moment.
@@ -145,7 +148,7 @@ async fn recover(world: &World, cluster: &Cluster) -> BTreeSet<String> {
         world.sleep(Duration::from_millis(world.random_below(10_000))).await;
         cluster.add_worker(worker).await.expect("starts");
     }
-    reported
+    (reported, is_complete)
 }
 
 async fn disk_of(cluster: &Cluster, node: &str) -> Env {

@@ -12,7 +12,7 @@ use crate::raft::home::raft_state_in;
 use crate::raft::home::survivor::{Continuation, LogEnd};
 use crate::raft::state::level::GroupCommand;
 use crate::storage::{RecoveredStream, Snapshot, Store, Wal, WalOptions};
-use crate::types::{Feature, Generation, GroupId, NodeId, Result, Timestamp};
+use crate::types::{Feature, Generation, GroupId, LogIndex, NodeId, Result, Timestamp};
 
 impl Offline {
     /// Reads the end of a group's log. `None` if the replica has no entry.
@@ -28,10 +28,10 @@ impl Offline {
         Ok(disk.exists(&path).then(view).transpose()?)
     }
 
-    /// Passes each command of `log` that can be read to `visit`, with the time of its entry.
+    /// Passes each command of `log` that can be read to `visit`, with its entry and its time.
     pub(crate) fn visit_commands<C: DeserializeOwned>(
         log: &RecoveredStream,
-        visit: &mut dyn FnMut(Timestamp, C),
+        visit: &mut dyn FnMut((LogIndex, Timestamp), C),
     ) {
         for entry in log.entries.values().filter_map(|bytes| frame::decode::<Entry>(bytes).ok()) {
             let EntryPayload::Normal(batch) = entry.payload else { continue };
@@ -39,7 +39,7 @@ impl Offline {
                 if let Ok(GroupCommand::Plain(command) | GroupCommand::Scoped(_, command)) =
                     GroupCommand::decode(&request.command)
                 {
-                    visit(batch.time, command);
+                    visit((LogIndex(entry.log_id.index), batch.time), command);
                 }
             }
         }

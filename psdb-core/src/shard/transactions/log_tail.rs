@@ -4,19 +4,21 @@
 //! |---|---|---|
 //! | the commit | the vote, but no decision | that one gets the commit, too |
 //! | the commit | no vote | the transaction is partly there, which is reported |
-//! | only the vote | anything but the commit | the leaders decide it as usual, all or nothing |
+//! | only the vote | no vote | it is aborted |
+//! | only the vote | only the vote | the leaders decide it as usual |
 //!
-//! The first case cannot be left to the leaders: a shard forgets a commit when all others have it.
+//! The first case cannot be left to the leaders, since a shard forgets a commit when all others
+//! have it. Nor can the third: its client may still run, and send the commit.
 //!
-//! **Not supported:** comparing with the shards of other workers.
+//! **Not supported:** comparing with the shards of other workers, or with entries that are purged.
 
 use serde::{Deserialize, Serialize};
 
-use super::{TransactionStep, Transactions};
+use super::{TransactionStep, Transactions, is_tested};
 use crate::protocol::{Commit, TransactionId, TransactionPart};
 use crate::raft::StateError;
 use crate::shard::Command;
-use crate::sorted::{SortedMap, SortedSet};
+use crate::sorted::{Sort as _, SortedMap, SortedSet};
 use crate::storage::Snapshot;
 use crate::types::{DatabaseId, DocumentId, LogIndex, ShardId, Timestamp};
 
@@ -33,12 +35,32 @@ pub struct PartialTransaction {
     pub missing_on: Vec<ShardId>,
 }
 
+/// A decision that a shard lacks.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Settlement {
+    pub(crate) shard: ShardId,
+    pub(crate) step: TransactionStep,
+    /// The decision holds only if this other shard continues from its surviving replica.
+    pub(crate) depends_on: Option<ShardId>,
+}
+
+/// The result of [`LogTail::compare`].
+#[derive(Default)]
+pub(crate) struct Comparison {
+    pub(crate) settlements: Vec<Settlement>,
+    pub(crate) partial: Vec<PartialTransaction>,
+    /// The shards whose logs end before the transactions that all others still know.
+    pub(crate) unchecked: Vec<ShardId>,
+}
+
 /// What one replica still knows of transactions over several shards.
 pub(crate) struct LogTail {
     /// The log has all entries after this one.
     begins_after: LogIndex,
     /// The time of the last entry.
     time: Timestamp,
+    /// Transactions up to this time may be purged, wholly or in part.
+    purged_until: Option<Timestamp>,
     votes: SortedMap<TransactionId, Vote>,
     /// The commits in the log, each with its time.
     commits: SortedMap<TransactionId, (Timestamp, TransactionStep)>,
@@ -66,55 +88,92 @@ impl LogTail {
             (intent.stored.id, Vote { others: intent.stored.others.clone(), documents })
         });
         let (votes, decided) = (votes.collect(), stored.committed.into_keys().collect());
-        Ok(LogTail { begins_after, time, votes, commits: SortedMap::new(), decided })
+        let commits = SortedMap::new();
+        Ok(LogTail { begins_after, time, purged_until: None, votes, commits, decided })
     }
 
-    pub(crate) fn add(&mut self, time: Timestamp, command: Command) {
+    /// Takes the next command of the log, which is in the entry `index`.
+    pub(crate) fn add(&mut self, (index, time): (LogIndex, Timestamp), command: Command) {
+        if self.begins_after > LogIndex(0) {
+            self.purged_until.get_or_insert(time);
+        }
         let Command::Transaction(step) = command else { return };
         match *step {
-            TransactionStep::Prepare { part, .. } if !part.others.is_empty() => {
+            TransactionStep::Prepare { part, tested }
+                if !part.others.is_empty() && is_tested(&part.seen, tested, index) =>
+            {
                 self.votes.insert(part.id, Vote::of(part));
             }
             TransactionStep::Finish { id, commits: false } => drop(self.decided.insert(id)),
             step @ (TransactionStep::Finish { id, .. } | TransactionStep::FinishAt { id, .. }) => {
-                self.decided.insert(id);
-                self.commits.entry(id).or_insert((time, step));
+                if !self.votes.contains_key(&id) {
+                    self.purged_until = self.purged_until.map(|until| until.max(time));
+                }
+                self.note_commit(id, time, step);
+            }
+            TransactionStep::Forget(ids) => {
+                for id in ids {
+                    self.note_commit(id, time, TransactionStep::Finish { id, commits: true });
+                }
             }
             _ => {}
         }
     }
 
-    /// Returns the commits that each shard lacks, and the transactions that are partly there.
-    pub(crate) fn compare(
-        tails: &SortedMap<ShardId, LogTail>,
-    ) -> (Vec<(ShardId, TransactionStep)>, Vec<PartialTransaction>) {
-        let (mut steps, mut partial) = (Vec::new(), Vec::new());
-        let mut seen = SortedSet::new();
-        for (id, (time, step)) in tails.values().flat_map(|tail| &tail.commits) {
-            if !seen.insert(*id) {
-                continue;
-            }
-            let (mut documents, mut missing_on) = (Vec::new(), SortedSet::new());
-            for (shard, tail) in tails {
-                let Some(vote) = tail.votes.get(id) else { continue };
-                steps.extend((!tail.decided.contains(id)).then(|| (*shard, step.clone())));
-                documents.extend(vote.documents.iter().filter(|it| !it.0.is_hidden()).cloned());
-                let lacks = |(other, since): &&(ShardId, LogIndex)| {
-                    tails.get(other).is_some_and(|other| other.lacks_vote(*id, *since, *time))
-                };
-                missing_on.extend(vote.others.iter().filter(lacks).map(|(other, _)| *other));
-            }
-            if !missing_on.is_empty() {
-                let missing_on = missing_on.into_iter().collect();
-                partial.push(PartialTransaction { time: *time, documents, missing_on });
-            }
-        }
-        (steps, partial)
+    fn note_commit(&mut self, id: TransactionId, time: Timestamp, step: TransactionStep) {
+        self.decided.insert(id);
+        self.commits.entry(id).or_insert((time, step));
     }
 
-    /// Whether the log ends before a vote that comes after the entry `since`, and before `time`.
-    fn lacks_vote(&self, id: TransactionId, since: LogIndex, time: Timestamp) -> bool {
-        let may_be_purged = since < self.begins_after && time < self.time;
+    /// Compares the replicas of one worker.
+    pub(crate) fn compare(tails: &SortedMap<ShardId, LogTail>) -> Comparison {
+        let mut found = Comparison::default();
+        let ids: SortedSet<_> = tails.values().flat_map(|tail| tail.votes.keys()).collect();
+        for id in ids {
+            let voted = || tails.iter().filter_map(|(at, it)| Some((*at, it, it.votes.get(id)?)));
+            let commit = tails.values().find_map(|tail| tail.commits.get(id));
+            let time = commit.map(|(time, _)| *time);
+            let lacks = |(other, since): &&(ShardId, LogIndex)| {
+                tails.get(other).is_some_and(|other| other.lacks_vote(*id, *since, time))
+            };
+            let missing_on = voted().flat_map(|(.., vote)| &vote.others).filter(lacks);
+            let missing_on: SortedSet<ShardId> = missing_on.map(|(other, _)| *other).collect();
+
+            for (shard, ..) in voted().filter(|(_, tail, _)| !tail.decided.contains(id)) {
+                let settle = |step, depends_on| Settlement { shard, step, depends_on };
+                let abort = TransactionStep::Finish { id: *id, commits: false };
+                match commit {
+                    Some((_, step)) => found.settlements.push(settle(step.clone(), None)),
+                    None => found
+                        .settlements
+                        .extend(missing_on.iter().map(|it| settle(abort.clone(), Some(*it)))),
+                }
+            }
+            if let Some(time) = time.filter(|_| !missing_on.is_empty()) {
+                let documents = voted().flat_map(|(.., vote)| &vote.documents);
+                let documents = documents.filter(|it| !it.0.is_hidden()).cloned().collect();
+                let missing_on = missing_on.into_iter().collect();
+                found.partial.push(PartialTransaction { time, documents, missing_on });
+            }
+        }
+        found.partial.sort_small_by_key(|partial| partial.time);
+
+        for (shard, tail) in tails {
+            let mut others = tails.iter().filter(|(other, _)| *other != shard);
+            found.unchecked.extend(others.any(|(_, it)| it.has_purged(tail.time)).then_some(shard));
+        }
+        found
+    }
+
+    /// Whether transactions of this time, or of a later one, may be purged.
+    fn has_purged(&self, time: Timestamp) -> bool {
+        self.begins_after > LogIndex(0) && time <= self.purged_until.unwrap_or(self.time)
+    }
+
+    /// Whether the log ends before a vote that comes after the entry `since`, and before the time
+    /// of its commit, if that is known.
+    fn lacks_vote(&self, id: TransactionId, since: LogIndex, commit: Option<Timestamp>) -> bool {
+        let may_be_purged = since < self.begins_after && commit.is_some_and(|at| at < self.time);
         !self.votes.contains_key(&id) && !self.decided.contains(&id) && !may_be_purged
     }
 }

@@ -32,7 +32,7 @@ use super::write::Bodies;
 use super::{Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::protocol::{
-    Cause, Commit, DatabaseNote, FeedOrder, Reads, Receipt, TransactionId, TransactionLock,
+    Cause, Commit, DatabaseNote, FeedOrder, Reads, Receipt, Seen, TransactionId, TransactionLock,
     TransactionPart, Writes,
 };
 use crate::raft::{Position, StateError};
@@ -43,8 +43,8 @@ use intent::{Effects, StoredIntent, changes_of};
 
 pub(crate) use conflict::ReadSet;
 pub(crate) use intent::{Intent, Intents};
-pub(crate) use log_tail::LogTail;
 pub use log_tail::PartialTransaction;
+pub(crate) use log_tail::{Comparison, LogTail, Settlement};
 pub(crate) use receipts::Known;
 pub(super) use receipts::{drop_notes, has_forgotten_names, known_name, skip_time};
 pub(crate) use recent::Recent;
@@ -127,6 +127,12 @@ impl Transactions {
         self.lock_on(&Change::of_all(database))
     }
 
+    /// Refuses the parts that have checked this shard before the entry `index`.
+    pub(super) fn raise_floor(&mut self, index: LogIndex) {
+        self.floor = self.floor.max(index);
+        self.is_changed = true;
+    }
+
     fn intent_named(&self, name: u64) -> Option<&Arc<Intent>> {
         self.intents.iter().find(|intent| intent.has_name(name))
     }
@@ -162,8 +168,7 @@ impl Shard {
                     return Ok(all.orders.get(&id).cloned().map_or(DONE, Response::Ordered));
                 }
                 if !is_planted(PlantedBug::FloorNotRaised) {
-                    all.floor = all.floor.max(at.index.min(LogIndex(since.0.saturating_add(1))));
-                    all.is_changed = true;
+                    all.raise_floor(at.index.min(LogIndex(since.0.saturating_add(1))));
                 }
                 Ok(no("a shard has not voted in time"))
             }
@@ -215,8 +220,7 @@ impl Shard {
         }
 
         // Test the reads against what the leader could not see.
-        let is_next = tested.0.saturating_add(1) == at.index.0;
-        if !seen.reads.is_empty() && !is_next && !is_planted(PlantedBug::TestedIndexIgnored) {
+        if !is_tested(&seen, tested, at.index) && !is_planted(PlantedBug::TestedIndexIgnored) {
             return Ok(Response::PutOff(TransactionLock {
                 record: LogIndex(0),
                 database: None,
@@ -398,6 +402,11 @@ impl Shard {
         let mut room = if has_filters && !has_repeated_id(&effects) { KEPT_BYTES } else { 0 };
         Ok(effects.iter().find_map(|effect| all.lock_on(&Change::of(database, effect, &mut room))))
     }
+}
+
+/// Whether the leader has tested the reads of a vote in the entry `index` against all before it.
+fn is_tested(seen: &Seen, tested: LogIndex, index: LogIndex) -> bool {
+    seen.reads.is_empty() || tested.0.saturating_add(1) == index.0
 }
 
 fn has_repeated_id(effects: &[Effect]) -> bool {
