@@ -297,6 +297,7 @@ fn a_stopped_owner_is_not_replaced_and_a_stopped_client_delays_no_other() {
     stop(&owner);
     let error = psdb::open_with(&path, impatient()).wait().unwrap_err();
     assert!(error.to_string().contains("may be stopped"), "{error}");
+    assert!(!error.to_string().contains("node-1"), "{error}");
     let error = notes.insert_one(&json!({"_id": "a"})).wait().unwrap_err();
     assert!(matches!(error, Error::Unavailable { outcome: Outcome::Unknown, .. }), "{error}");
     assert!(!application.is_owner());

@@ -29,7 +29,7 @@ use crate::types::{Address, Result};
 use crate::worker::QueryBounds;
 
 /// The name and address of the only node.
-const NODE_NAME: &str = "node-1";
+const NODE_NAME: &str = Address::EMBEDDED;
 
 /// Starts the embedded database in `path`, and waits until it can answer.
 #[inline(never)]

@@ -45,6 +45,13 @@ pub(super) struct Totals {
     pub(super) digest: u64,
 }
 
+impl std::fmt::Display for Totals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Totals { documents, bytes, digest } = self;
+        write!(f, "{documents} documents of {bytes} bytes with the digest {digest:016x}")
+    }
+}
+
 impl Totals {
     /// Counts one more document.
     pub(super) fn add(&mut self, encoded: &[u8]) {
@@ -324,7 +331,7 @@ impl Database {
         }
 
         if totals != self.totals {
-            return Err(format!("the documents have {totals:?}, not {:?}", self.totals));
+            return Err(format!("there are {totals}, not {}", self.totals));
         }
         for index in &self.indexes {
             let checked = index.check(trees, &documents);

@@ -98,7 +98,7 @@ impl Inspector<Shard> for ShardInspector {
             let found = self.totals.remove(&database.documents_tree[..]).unwrap_or_default();
             if found != database.totals {
                 let known = &database.totals;
-                return Err(damaged(format!("database {id} has {found:?}, not {known:?}")));
+                return Err(damaged(format!("database {id} has {found}, not {known}")));
             }
 
             for index in &database.indexes {

@@ -343,11 +343,11 @@ impl LeaderCaller {
         Some(match frame::decode::<Reply<A>>(&reply) {
             Ok(Reply::Done(answer)) => Step::Done(answer),
             Ok(Reply::NotLeader(leader)) => {
-                attempts.reason = Some(format!("{to} is not the leader"));
+                attempts.reason = Some(format!("{} is not the leader", to.described()));
                 leader.map_or(Step::Next, Step::Hint)
             }
             Ok(Reply::NotHere) => {
-                attempts.reason = Some(format!("{to} has no replica"));
+                attempts.reason = Some(format!("{} has no replica", to.described()));
                 Step::NotHere
             }
             Ok(Reply::Failed(error)) if error.is_retryable() => {
@@ -364,7 +364,8 @@ impl LeaderCaller {
             Ok(Reply::Failed(error)) => Step::Failed(error),
             Err(error) => {
                 attempts.uncertain = true;
-                attempts.reason = Some(format!("the reply of {to} does not decode: {error}"));
+                attempts.reason =
+                    Some(format!("the reply of {} does not decode: {error}", to.described()));
                 Step::Next
             }
         })

@@ -81,7 +81,7 @@ pub struct Message {
 #[non_exhaustive]
 pub enum TransportError {
     /// The message certainly did not reach its receiver. Try again, or try another node.
-    #[error("could not send to {to}: {reason}")]
+    #[error("could not send to {}: {reason}", to.described())]
     NotSent {
         /// The receiver.
         to: Address,
@@ -89,7 +89,7 @@ pub enum TransportError {
         reason: String,
     },
     /// No reply came. The receiver may have got the message.
-    #[error("no reply from {to}: {reason}")]
+    #[error("no reply from {}: {reason}", to.described())]
     NoReply {
         /// The receiver.
         to: Address,

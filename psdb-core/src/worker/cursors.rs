@@ -172,7 +172,7 @@ impl Cursors {
     }
 
     fn expired(&self, shard: ShardId) -> Error {
-        Error::CursorExpired { what: format!("shard {shard} on {}", self.node) }
+        Error::CursorExpired { what: format!("shard {shard} on {}", self.node.described()) }
     }
 
     fn run(&self, key: Key, shard: ShardId, stop: Arc<AtomicBool>) -> Result<Running> {

@@ -179,8 +179,9 @@ impl ReplicaState {
         let mut replica = ReplicaState::assemble(kind, place, trees, Some(draft))?;
         inspector.finish(&*replica.machine)?;
         if replica.raft_state.applied != meta.last_log_id {
-            let reason =
-                format!("it ends at {:?}, not at {:?}", replica.applied(), meta.last_log_id);
+            let [found, wanted] =
+                [replica.applied(), meta.last_log_id].map(Option::unwrap_or_default);
+            let reason = format!("it ends at entry {found}, not at {wanted}");
             return Err(StateError::Decode { what: "a snapshot", reason });
         }
 

@@ -194,6 +194,19 @@ text_id!(
     /// The address of a node: a name within one process, `host:port` in a network.
     Address
 );
+
+impl Address {
+    /// The name and address of the only node of an embedded database. Its directory stores it.
+    #[doc(hidden)]
+    pub const EMBEDDED: &str = "node-1";
+
+    /// How an error names the node at this address. Users of an embedded database know no nodes.
+    #[doc(hidden)]
+    pub fn described(&self) -> &str {
+        if self.as_str() == Address::EMBEDDED { "the embedded database" } else { self.as_str() }
+    }
+}
+
 text_id!(
     /// A document's `_id`: 1 to 512 bytes of UTF-8, unique within its database.
     DocumentId

@@ -48,7 +48,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env, OpenMode};
 use crate::storage::LOG_TARGET;
 use crate::storage::headroom::is_scarce;
-use crate::types::{Error, Result};
+use crate::types::{Address, Error, Result};
 
 const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
@@ -332,7 +332,15 @@ fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
     let mut identity = match known {
         Some(identity) if identity.node == node => identity,
         Some(identity) => {
-            let reason = format!("it belongs to node '{}', not to '{node}'", identity.node);
+            let reason = match (identity.node.as_str(), node) {
+                (Address::EMBEDDED, _) => format!("it is an embedded database, not node '{node}'"),
+                (owner, Address::EMBEDDED) => {
+                    format!(
+                        "it belongs to node '{owner}' of a cluster, and is no embedded database"
+                    )
+                }
+                (owner, _) => format!("it belongs to node '{owner}', not to '{node}'"),
+            };
             return Err(unusable(path, reason));
         }
         None => Identity {
