@@ -15,8 +15,9 @@ use super::support::processes::{Processes, channel};
 
 /// How many clients wait.
 const CLAIMS: usize = 3_000;
-/// How many of them wait for one lock.
-const CLAIMS_PER_LOCK: usize = 250;
+/// How many of them wait for one lock. A queue has room for twice as many, since the claim of a
+/// call that has failed stays there for a moment, beside that of its retry.
+const CLAIMS_PER_LOCK: usize = 125;
 /// How many connections they share.
 const CONNECTIONS: usize = 4;
 /// How long all of them may take to be in their queues, on a busy machine.
@@ -100,7 +101,8 @@ async fn thousands_of_waiting_clients_cut_their_worker_off_from_nothing() {
     println!("{writes} writes, the slowest in {slowest:?}; a heartbeat was {oldest} s ago at most");
 
     // No claim was lost: all of them wait, and a released lock is granted to one of them.
-    assert!(waiting.try_join_next().is_none(), "all of them wait");
+    let ended = waiting.try_join_next();
+    assert!(ended.is_none(), "one of them does not wait: {ended:?}");
     held.pop().expect("the last lock").release().await.expect("it is released");
     let granted = tokio::time::timeout(QUEUE_TIMEOUT, waiting.join_next()).await;
     let granted = granted.expect("soon").expect("one of them").expect("it does not panic");
