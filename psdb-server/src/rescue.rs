@@ -116,7 +116,7 @@ fn recover_shards(worker: StoppedWorker, arguments: &RecoverArguments) -> Result
     let lost: Vec<String> = lost.filter(|name| !name.is_empty()).collect();
     println!(
         "Worker '{name}' continues its shards that have no majority without these workers: {}
-They are given up permanently. Writes after the last one here are lost:",
+They are given up permanently. Later writes than these may be lost:",
         lost.join(", ")
     );
     for (shard, replica) in worker.replicas() {
@@ -124,8 +124,8 @@ They are given up permanently. Writes after the last one here are lost:",
             Ok(replica) => {
                 let members = listed(replica.members.iter().map(psdb::Address::as_str));
                 println!(
-                    "  shard {shard}: last write {}; replicas at {members}",
-                    replica.last_change
+                    "  shard {shard}: all writes until {}; replicas at {members}",
+                    replica.complete_until
                 );
             }
             Err(error) => println!("  shard {shard} cannot be recovered from here: {error}"),

@@ -212,8 +212,8 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<
     }
 }
 
-/// The last backup that has written documents, if it is later than the one that was `found` although
-/// no number was `wanted`.
+/// The last backup that has written documents, if it is later than the one that was `found`,
+/// and no number was `wanted`.
 pub(crate) fn skipped(
     disk: &dyn Disk,
     path: &Path,

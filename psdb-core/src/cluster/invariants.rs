@@ -6,7 +6,7 @@
 //! 1. A term of a group has at most one leader.
 //! 2. Two replicas of a group that have applied the same index have the same state.
 //! 3. A shard's group never has fewer voters than the cluster keeps replicas. It has exactly that
-//!    number when none of its replicas moves. A recovered shard breaks this until it has grown back.
+//!    number when none of its replicas moves. A recovered shard first has to grow back.
 //! 4. The trees of a shard are consistent: indexes and totals match the documents. This check reads
 //!    everything and takes time, so it is a function of its own, [`check_trees`].
 //!

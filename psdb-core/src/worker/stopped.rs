@@ -30,8 +30,8 @@ pub struct StoppedWorker {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StoppedReplica {
-    /// The time of its last write. Later ones are lost if the shard continues from it.
-    pub last_change: Timestamp,
+    /// It has all writes up to this time. Later ones may be lost if the shard continues from it.
+    pub complete_until: Timestamp,
     /// The peer addresses of the members of its group, with its own.
     pub members: Vec<Address>,
 }
@@ -115,9 +115,10 @@ fn read_replica(
     log: &RecoveredStream,
 ) -> Result<Option<(StoppedReplica, LogTail)>> {
     let Some(end) = offline.log_end(group, log)? else { return Ok(None) };
-    let tail = LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), end.time);
+    let tail =
+        LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), end.complete_until);
     let mut tail = tail.map_err(|error| error.to_public())?;
     Offline::visit_commands(log, &mut |at, command| tail.add(at, command));
     let members = end.members.into_values().collect();
-    Ok(Some((StoppedReplica { last_change: end.time, members }, tail)))
+    Ok(Some((StoppedReplica { complete_until: end.complete_until, members }, tail)))
 }

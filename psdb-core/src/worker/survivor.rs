@@ -142,8 +142,8 @@ impl Survivor {
                     let commands = self.note.commands((*shard, &shards), &databases);
                     core.replicas.home().continue_alone(group, *id, commands).await?;
                     core.replicas.refuse_orders_before(*shard, epoch);
-                    let last_write = end.time;
-                    tracing::warn!(%worker, %shard, %last_write, "a shard continues from this worker");
+                    let complete_until = end.complete_until;
+                    tracing::warn!(%worker, %shard, %complete_until, "a shard continues from this worker");
                 }
             }
             RecoveryDecision::Refused(reason) | RecoveryDecision::Waits(reason) => {

@@ -1,5 +1,6 @@
 //! Proves each way back with the commands of the manual: from one surviving master or machine, from
-//! a lost password, and from an upgrade that is held. Only the addresses in the commands are replaced.
+//! a lost password, and from an upgrade that is held. Only the addresses in the commands are
+//! replaced.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -152,7 +153,7 @@ async fn a_cluster_continues_from_one_machine() {
     assert!(String::from_utf8_lossy(&unnamed.stderr).contains("--lost"), "{unnamed:?}");
     let asked = manual.run(&worker.replace(" --yes", ""));
     assert_eq!(asked.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&asked.stdout).contains("shard 1: last write"), "{asked:?}");
+    assert!(String::from_utf8_lossy(&asked.stdout).contains("shard 1: all writes"), "{asked:?}");
     assert!(!cluster.directory().join("w1/survivor").exists());
     manual.done(&worker);
     for node in ["m1", "w1"] {

@@ -5,7 +5,8 @@
 //! map may be outdated, so the decision rests on what the workers have now.
 //!
 //! Invariants:
-//! 1. A shard that has a majority, or would have one with a worker that is not named, is left alone.
+//! 1. A shard that has a majority, or would have one with a worker that is not named, stays as it
+//!    is.
 //! 2. No worker that answers is given up.
 //! 3. A shard is granted to one survivor, and a repeated request gets the same shards.
 //!

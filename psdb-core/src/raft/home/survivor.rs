@@ -25,7 +25,7 @@ use serde::Serialize;
 use super::LogHome;
 use crate::codec::frame;
 use crate::raft::engine::{Batch, Entry, LogId, Member, Request, Vote};
-use crate::raft::log::store::{LogStore, VOTE_SLOT};
+use crate::raft::log::store::{COMMITTED_SLOT, LogStore, VOTE_SLOT};
 use crate::raft::network::message::RaftRequest;
 use crate::raft::state::level::GroupCommand;
 use crate::raft::state::raft_state::RaftState;
@@ -44,6 +44,9 @@ pub(crate) struct LogEnd {
     pub(crate) voters: Vec<BTreeSet<NodeId>>,
     /// The time of its last command.
     pub(crate) time: Timestamp,
+    /// The time of its last command that is known to be committed. It has all earlier ones. A
+    /// leader that was cut off may have later entries, and lack those of its successor.
+    pub(crate) complete_until: Timestamp,
     /// The generation of the newest term that it knows.
     pub(crate) generation: Generation,
     last: LogId,
@@ -77,6 +80,9 @@ impl LogEnd {
 
         let mut members = state.membership.membership().clone();
         let (mut last, mut time) = (state.applied, state.time);
+        let mut complete_until = state.time;
+        let committed =
+            log.slots.get(&COMMITTED_SLOT).and_then(|it| frame::decode::<LogId>(it).ok());
         for (index, payload) in &log.entries {
             if state.applied.is_some_and(|applied| *index <= applied.index) {
                 continue;
@@ -88,6 +94,9 @@ impl LogEnd {
                 EntryPayload::Normal(batch) => time = batch.time,
                 EntryPayload::Blank => {}
             }
+            if committed.is_some_and(|committed| *index <= committed.index) {
+                complete_until = time;
+            }
         }
         let Some(last) = last else { return Ok(None) };
 
@@ -97,6 +106,7 @@ impl LogEnd {
             members: members.nodes().map(|(node, member)| (*node, member.address())).gather(),
             voters: members.get_joint_config().clone(),
             time,
+            complete_until,
             generation: Generation::of(voted.max(last.leader_id.term)),
             last,
             is_log_behind: !log.entries.contains_key(&last.index),

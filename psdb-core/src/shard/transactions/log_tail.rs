@@ -57,7 +57,7 @@ pub(crate) struct Comparison {
 pub(crate) struct LogTail {
     /// The log has all entries after this one.
     begins_after: LogIndex,
-    /// The time of the last entry.
+    /// The replica has all entries up to this time.
     time: Timestamp,
     /// Transactions up to this time may be purged, wholly or in part.
     purged_until: Option<Timestamp>,
@@ -173,8 +173,10 @@ impl LogTail {
     /// Whether the log ends before a vote that comes after the entry `since`, and before the time
     /// of its commit, if that is known.
     fn lacks_vote(&self, id: TransactionId, since: LogIndex, commit: Option<Timestamp>) -> bool {
-        let may_be_purged = since < self.begins_after && commit.is_some_and(|at| at < self.time);
-        !self.votes.contains_key(&id) && !self.decided.contains(&id) && !may_be_purged
+        // A decision alone proves no vote: a leader that was cut off logs all that it is sent.
+        let is_past = self.decided.contains(&id) || commit.is_some_and(|at| at < self.time);
+        let may_be_purged = since < self.begins_after && is_past;
+        !self.votes.contains_key(&id) && !may_be_purged
     }
 }
 
