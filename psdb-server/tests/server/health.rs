@@ -120,11 +120,14 @@ async fn a_node_whose_log_has_vanished_is_not_ready() {
     let worker = &cluster.clients["w1"];
     until(worker, ServingStatus::Serving).await;
 
-    let mut health = HealthClient::new(channel(worker).await);
+    let health = HealthClient::new(channel(worker).await);
     std::fs::remove_dir_all(cluster.directory().join("w1/wal")).expect("removes");
-    // The node may have ended already.
-    let answer = health.check(HealthCheckRequest { service: READY.to_owned() }).await;
-    assert!(!answer.is_ok_and(|it| it.into_inner().status() == ServingStatus::Serving));
+    eventually("it is not ready, or has ended", CHANGE_TIMEOUT, || async {
+        let answer = health.clone().check(HealthCheckRequest { service: READY.to_owned() }).await;
+        let is_ready = answer.is_ok_and(|it| it.into_inner().status() == ServingStatus::Serving);
+        if is_ready { Err("it is ready") } else { Ok(()) }
+    })
+    .await;
 }
 
 #[tokio::test]
