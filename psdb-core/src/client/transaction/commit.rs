@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! all yes              committed; the shards are told in the background
+//! all yes, but late    committed; the leaders ask each other, since a vote may be lost by now
 //! a certain no         not applied; the others are told
 //! a vote is missing    unknown; the leaders decide by themselves
 //! ```
@@ -28,7 +29,10 @@ use crate::types::{DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_p
 
 /// How long leaders wait for the client before they decide a small transaction themselves.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// For each of these bytes they wait as long again.
+/// This long after their patience, a shard that has voted may have been recovered from a replica
+/// without that vote. A commit from the client would then apply only the other parts.
+const LATE_AFTER: Duration = Duration::from_secs(1);
+/// For each of these bytes leaders wait as long again.
 const BYTES_PER_PATIENCE: usize = 2 << 20;
 
 /// The parts of a transaction, and what their requests need.
@@ -205,11 +209,14 @@ impl PrepareRound {
     async fn run(mut self) -> Result<()> {
         let parts = std::mem::take(&mut self.parts);
         let shards: Vec<ShardId> = parts.keys().copied().collect();
+        let patience = parts.values().next().map_or(Duration::ZERO, |part| part.patience);
+        let late = self.router.deadline(patience + LATE_AFTER);
         let votes = join_all(parts.into_iter().map(|(shard, part)| self.vote(shard, part))).await;
 
         let is_no = |vote: &Result<FeedOrder>| matches!(vote, Err(no) if no.outcome() == Outcome::NotApplied);
         let commits = votes.iter().all(Result::is_ok);
-        if shards.len() > 1 && (commits || votes.iter().any(is_no)) {
+        let tells = if commits { !self.router.has_passed(late) } else { votes.iter().any(is_no) };
+        if shards.len() > 1 && tells {
             let mut order = FeedOrder::default();
             for (shard, vote) in shards.iter().zip(&votes) {
                 if let Ok(proposed) = vote {
