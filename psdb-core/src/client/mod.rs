@@ -122,6 +122,14 @@ impl Client {
         Client { router: Arc::new(self.router.keeping(owner)), ..self.clone() }
     }
 
+    /// Makes this the client of the node at `address`, which it then asks for the masters, too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_node(self, address: Address) -> Client {
+        self.router.own_node.get_or_init(|| address);
+        self
+    }
+
     /// The time of this client's clock, for which `now` stands in a lambda.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn now(&self) -> crate::types::Timestamp {

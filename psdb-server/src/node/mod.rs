@@ -201,7 +201,8 @@ impl Node {
         // Requests that clients send through this node have a connection of their own. So
         // heartbeats and Raft's messages do not wait behind them.
         let for_clients = transport(Lanes::One);
-        let client = Client::new(env.clone(), for_clients, masters, ClientOptions::default());
+        let client = Client::new(env.clone(), for_clients, masters, ClientOptions::default())
+            .of_node(local.entry().peer.clone());
         Ok(Node { local, handler, client, env, cache, home, directory })
     }
 

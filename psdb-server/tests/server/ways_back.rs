@@ -11,6 +11,7 @@ use psdb::Client;
 use psdb::protocol::{AccessChange, ProblemKind};
 use serde_json::json;
 
+use super::metrics::fetch;
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes, READY_TIMEOUT, free_ports};
 use super::support::released::{PREVIOUS, Released};
@@ -178,6 +179,22 @@ async fn a_cluster_continues_from_one_machine() {
 
     cluster.node("w2").start().await;
     assert_eq!(cluster.node("w2").end().await.code(), Some(78));
+
+    // The new workers have met only the survivor, and still serve without it.
+    for name in ["m4", "m5"] {
+        cluster.add(name).await;
+        client.add_master(name, cluster.peers[name].as_str().into()).await.expect("joins");
+    }
+    healthy(&client).await;
+    for node in ["m1", "w1"] {
+        cluster.node(node).kill();
+    }
+    let worker = added[0].address("clients");
+    eventually("a new worker serves", 2 * READY_TIMEOUT, || async {
+        let (head, body) = fetch(&worker, "GET", "/v1/databases/people").await;
+        head.starts_with("HTTP/1.1 200").then_some(()).ok_or(body)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

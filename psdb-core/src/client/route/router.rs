@@ -66,6 +66,8 @@ pub(crate) struct RouterCore {
     caller: LeaderCaller,
     /// The configured masters; the first shard map replaces them by the current ones.
     masters: Mutex<Vec<Address>, rank::ClientMasters>,
+    /// The node that this client is a part of. It knows the masters when all other nodes are new.
+    pub(crate) own_node: std::sync::OnceLock<Address>,
     pub(crate) options: ClientOptions,
     cache: MapCache,
     pub(super) session: Session,
@@ -146,6 +148,7 @@ impl RouterCore {
             env,
             caller,
             masters: Mutex::new(masters),
+            own_node: std::sync::OnceLock::new(),
             options,
             cache: MapCache::default(),
             session,
@@ -283,6 +286,8 @@ impl RouterCore {
             // Workers know the current masters, even when all those that this client knows are
             // gone.
             candidates.extend(self.cache.workers());
+            let own_node = self.own_node.get().filter(|own| !candidates.contains(own)).cloned();
+            candidates.extend(own_node);
             self.caller.call_knowing(target, &candidates, &body, deadline, attempts).await
         })
     }
