@@ -114,6 +114,7 @@ fn recover_shards(worker: StoppedWorker, arguments: &RecoverArguments) -> Result
     let name = worker.name().to_owned();
     let lost = arguments.lost.iter().map(|name| name.trim().to_owned());
     let lost: Vec<String> = lost.filter(|name| !name.is_empty()).collect();
+    worker.check_lost(&lost)?;
     println!(
         "Worker '{name}' continues its shards that have no majority without these workers: {}
 They are given up permanently. Later writes than these may be lost:",

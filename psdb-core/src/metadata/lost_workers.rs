@@ -13,9 +13,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{DatabaseRecord, Metadata, Registration, Response, WorkerRecord, not_yet};
-use crate::protocol::{DatabaseState, KnownDatabase, WorkerStatus};
+use crate::protocol::{DatabaseState, Grant, KnownDatabase, WorkerStatus};
 use crate::sharding::Placement;
-use crate::types::{Epoch, Error, NodeId, Result, ShardId, Timestamp};
+use crate::types::{DatabaseId, Epoch, Error, NodeId, Result, ShardId, Timestamp};
 
 /// The shards that continue from one worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -51,14 +51,17 @@ impl Metadata {
         if self.lost_workers.is_empty() { kept } else { 1 }
     }
 
-    /// The databases that these shards should have.
-    pub(crate) fn databases_on(&self, shards: &[ShardId]) -> Vec<KnownDatabase> {
+    /// What the survivor of these shards has to know.
+    pub(crate) fn grant(&self, shards: Vec<ShardId>) -> Grant {
         let known = |record: &DatabaseRecord| KnownDatabase {
             info: record.info.clone(),
             version: record.index_news.version,
             cleared: record.last_clear.map(|cleared| cleared.token),
         };
-        self.records_on(shards).map(known).collect()
+        let databases = self.records_on(&shards).map(known).collect();
+        let ids = self.databases.iter().map(|(id, _)| *id).collect();
+        let existing = (ids, DatabaseId(self.last_database));
+        Grant { epoch: self.map.epoch, shards, databases, existing }
     }
 
     fn records_on(&self, shards: &[ShardId]) -> impl Iterator<Item = &DatabaseRecord> {

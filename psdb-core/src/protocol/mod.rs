@@ -85,7 +85,7 @@ pub use shard::{
     Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
     WriteReceipt, Written,
 };
-pub use shard_recovery::{KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
+pub use shard_recovery::{Grant, KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
 pub use survey::{Recovery, ShardSurvey, WorkerSurvey};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use token_floor::TokenMark;

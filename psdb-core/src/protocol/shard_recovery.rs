@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{DatabaseInfo, Heartbeat};
-use crate::types::{Epoch, LogIndex, NodeId, ShardId};
+use crate::types::{DatabaseId, Epoch, LogIndex, NodeId, ShardId};
 
 /// The content of [`super::MasterRequest::RecoverShards`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -40,14 +40,19 @@ pub enum RecoveryDecision {
     /// Nothing is recovered, for this reason.
     Refused(String),
     /// The map has the survivor as the only replica of some shards.
-    Granted {
-        /// The epoch of that map.
-        epoch: Epoch,
-        /// These shards.
-        shards: Vec<ShardId>,
-        /// The databases on them.
-        databases: Vec<KnownDatabase>,
-    },
+    Granted(Grant),
+}
+
+/// The shards that a survivor continues, and what the masters know of their databases.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Grant {
+    /// The epoch of the map that says so.
+    pub(crate) epoch: Epoch,
+    pub(crate) shards: Vec<ShardId>,
+    /// The databases that these shards should have.
+    pub(crate) databases: Vec<KnownDatabase>,
+    /// All databases of the cluster, sorted, and the last one that was created.
+    pub(crate) existing: (Vec<DatabaseId>, DatabaseId),
 }
 
 /// A database as the masters know it. A surviving replica may have missed any of this.

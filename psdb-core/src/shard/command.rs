@@ -90,7 +90,12 @@ pub enum Command {
     },
     /// The shard continues from a replica that may lack its last writes. So all readers of its
     /// feeds get a gap, and transactions that have begun get no vote. From level 5 on.
-    LogWasLost,
+    LogWasLost {
+        /// The databases that the masters know, sorted.
+        existing: Vec<DatabaseId>,
+        /// The last one that they have created. Others up to it were deleted, and are closed now.
+        last: DatabaseId,
+    },
 }
 
 impl Command {
@@ -108,7 +113,7 @@ impl Command {
             Command::Transaction(_)
             | Command::Expire { .. }
             | Command::TrimFeeds { .. }
-            | Command::LogWasLost
+            | Command::LogWasLost { .. }
             | Command::Open { .. }
             | Command::Clear { .. }
             | Command::Close { .. }

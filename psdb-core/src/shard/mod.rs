@@ -513,7 +513,12 @@ impl StateMachine for Shard {
                 self.expire(trees, position, (database, now), documents)
             }
             Command::TrimFeeds { now } => self.trim_feeds(trees, now),
-            Command::LogWasLost => {
+            Command::LogWasLost { existing, last } => {
+                let is_deleted =
+                    |id: &DatabaseId| *id <= last && existing.binary_search(id).is_err();
+                for database in self.databases().filter(is_deleted).collect::<Vec<_>>() {
+                    self.apply(trees, position, Command::Close { database })?;
+                }
                 self.transactions.raise_floor(position.index);
                 self.break_feeds(trees, position)
             }

@@ -91,17 +91,27 @@ impl StoppedWorker {
         &self.transactions.unchecked
     }
 
+    /// Checks the names of the lost workers, as far as a worker can.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidRequest`] if `lost` is empty, or has this worker.
+    pub fn check_lost(&self, lost: &[String]) -> Result<()> {
+        if lost.is_empty() || lost.contains(&self.name) {
+            let reason = format!("name the lost workers; '{}' is the survivor", self.name);
+            return Err(Error::InvalidRequest { reason });
+        }
+        Ok(())
+    }
+
     /// Makes the worker continue, from its next start on, the shards that have no majority without
     /// the workers with these names. A later call replaces an earlier one.
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] if `lost` is empty, or has this worker; [`Error::Storage`].
+    /// As [`StoppedWorker::check_lost`]; [`Error::Storage`].
     pub fn recover(self, lost: Vec<String>) -> Result<()> {
-        if lost.is_empty() || lost.contains(&self.name) {
-            let reason = format!("name the lost workers; '{}' is the survivor", self.name);
-            return Err(Error::InvalidRequest { reason });
-        }
+        self.check_lost(&lost)?;
         let Comparison { settlements, partial, .. } = self.transactions;
         let note = SurvivorNote { lost, settlements, partial };
         write_note(self.offline.env(), &self.path, SurvivorNote::FILE_NAME, &note)

@@ -6,7 +6,8 @@
 //!                                                          then the note is removed
 //! ```
 //! The replica may lack the last entries. So its first commands are those that others know it
-//! should have had: decisions on transactions, new databases, clearings and definitions.
+//! should have had: decisions on transactions, new and deleted databases, clearings and
+//! definitions.
 //!
 //! Invariants:
 //! 1. No replica runs while the note exists. So the logs are as `stopped` has read them.
@@ -20,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Core;
 use crate::protocol::{
-    KnownDatabase, MasterRequest, MasterResponse, RecoveryDecision, ShardRecovery, SurvivingReplica,
+    Grant, MasterRequest, MasterResponse, RecoveryDecision, ShardRecovery, SurvivingReplica,
 };
 use crate::raft::LogEnd;
 use crate::shard::{Command, PartialTransaction, Settlement};
@@ -44,12 +45,9 @@ pub(super) struct SurvivorNote {
 impl SurvivorNote {
     pub(super) const FILE_NAME: &str = "survivor";
 
-    /// The first commands of one of the shards that are `granted`.
-    fn commands(
-        &self,
-        (shard, granted): (ShardId, &[ShardId]),
-        databases: &[KnownDatabase],
-    ) -> Vec<Command> {
+    /// The first commands of one of the shards that are granted.
+    fn commands(&self, shard: ShardId, grant: &Grant) -> Vec<Command> {
+        let Grant { shards: granted, databases, existing: (existing, last), .. } = grant;
         let holds = |it: &&Settlement| {
             it.shard == shard && it.depends_on.is_none_or(|other| granted.contains(&other))
         };
@@ -61,12 +59,12 @@ impl SurvivorNote {
             commands.extend(known.cleared.map(|token| Command::Clear { database, token }));
             commands.push(Command::SetIndexes { database, version: known.version, definitions });
         }
-        commands.push(Command::LogWasLost);
+        commands.push(Command::LogWasLost { existing: existing.clone(), last: *last });
         commands
     }
 
     /// Logs the transactions of which these shards lack a part, with the names of the databases.
-    fn report(&self, shards: &[ShardId], databases: &[KnownDatabase]) {
+    fn report(&self, Grant { shards, databases, .. }: &Grant) {
         let name = |id| databases.iter().find(|it| it.info.id == id).map(|it| &it.info.name);
         for PartialTransaction { time, documents, missing_on } in &self.partial {
             let documents = documents.iter().map(|(database, id)| {
@@ -135,13 +133,15 @@ impl Survivor {
     pub(super) async fn finish(self, core: &Core, decision: RecoveryDecision) -> Result<()> {
         let worker = &core.options.name;
         match decision {
-            RecoveryDecision::Granted { epoch, shards, databases } => {
-                self.note.report(&shards, &databases);
-                for (shard, (id, end)) in self.replicas.iter().filter(|it| shards.contains(it.0)) {
+            RecoveryDecision::Granted(grant) => {
+                self.note.report(&grant);
+                for (shard, (id, end)) in
+                    self.replicas.iter().filter(|it| grant.shards.contains(it.0))
+                {
                     let group = (GroupId::of_shard(*shard), end);
-                    let commands = self.note.commands((*shard, &shards), &databases);
+                    let commands = self.note.commands(*shard, &grant);
                     core.replicas.home().continue_alone(group, *id, commands).await?;
-                    core.replicas.refuse_orders_before(*shard, epoch);
+                    core.replicas.refuse_orders_before(*shard, grant.epoch);
                     let complete_until = end.complete_until;
                     tracing::warn!(%worker, %shard, %complete_until, "a shard continues from this worker");
                 }

@@ -68,12 +68,14 @@ async fn a_survivor_gets_the_definitions_that_it_has_missed() {
         let cluster = with_notes(81).await;
         let client = cluster.client();
         fill(&client, "cleared").await;
+        fill(&client, "gone").await;
         let people = client.create_database("people").shards(4).unique("mail").await;
         people.expect("creates").insert_one(&json!({"mail": "a"})).await.expect("inserts");
         cluster.settle(TIMEOUT).await.expect("settles");
         crash(&cluster, &["worker-1"]).await;
 
         fill(&client, "later").await;
+        client.delete_database("gone").await.expect("deletes");
         client.clear_database("cleared").await.expect("clears");
         client.database("notes").create_index("n").await.expect("creates");
         cluster.env().sleep(Duration::from_secs(1)).await;
@@ -88,6 +90,12 @@ async fn a_survivor_gets_the_definitions_that_it_has_missed() {
         continue_from(&cluster, "worker-1", &LOST).await;
         let client = with_problems(&cluster, &[ProblemKind::TooFewReplicas]).await;
         check_filled(&client, "notes").await;
+        assert_eq!(client.list_databases().await.expect("lists").len(), 4, "none has come back");
+        eventually(&cluster, "the shards report only the other documents", || async {
+            let shards = client.shards().await.expect("answers");
+            shards.iter().map(|shard| shard.documents).sum::<u64>() == 21
+        })
+        .await;
         for empty in ["cleared", "later"] {
             assert_eq!(client.database(empty).count_all().await.expect("counts").count, 0);
         }
@@ -164,6 +172,9 @@ async fn a_recovery_waits_for_a_worker_that_is_not_named() {
     crash(&cluster, &LOST).await;
     continue_from(&cluster, "worker-1", &["worker-2", "wroker-3"]).await;
     until_status_says(&cluster, "worker 'worker-3' has a replica of shard 0 and does not").await;
+    until_status_says(&cluster, "the masters know no worker 'wroker-3'").await;
+    let problems = cluster.new_client().status().await.expect("answers").problems;
+    assert!(problems.iter().all(|it| it.kind() != ProblemKind::Unusable), "{problems:?}");
 
     // With that one the shards have a majority, so nothing is given up.
     restart(&cluster, &["worker-3"]).await;

@@ -260,6 +260,17 @@ impl Client {
             problems.extend(nodes.iter().filter_map(|node| node.unreachable(&nodes)));
             problems.extend(restore);
             problems.extend(freshest(reported, &nodes).into_iter().map(Problem::from));
+            // A worker that waits for its recovery runs no replica. Nothing else is wrong with it.
+            let waiting = problems.iter().position(|it| it.kind() == ProblemKind::RecoveryWaits);
+            if let Some(waiting) = waiting.map(|at| problems.remove(at)) {
+                problems.retain(|problem| match (problem, &waiting) {
+                    (Problem::Unusable { worker, .. }, Problem::Reported { node, .. }) => {
+                        worker != node
+                    }
+                    _ => true,
+                });
+                problems.insert(0, waiting);
+            }
 
             let has_one_replica = shards.first().is_some_and(|shard| shard.replicas.len() == 1)
                 && problems.iter().all(|problem| problem.kind() != ProblemKind::TooFewReplicas);

@@ -46,7 +46,7 @@ impl Core {
             RecoveryDecision::Waits(reason) | RecoveryDecision::Refused(reason) => {
                 Some(format!("worker '{}' has recovered no shard: {reason}", request.worker.name))
             }
-            RecoveryDecision::Granted { .. } => None,
+            RecoveryDecision::Granted(_) => None,
         };
         Ok(decision)
     }
@@ -81,7 +81,12 @@ impl Core {
             }
             match facts.birth_if_needed((*shard, placement), replica) {
                 Ok(birth) => births.extend(birth.map(|birth| (*shard, birth))),
-                Err(reason) => {
+                Err(mut reason) => {
+                    let is_known =
+                        |name: &&String| metadata.worker(NodeId::from_name(name)).is_some();
+                    if let Some(unknown) = request.lost.iter().find(|name| !is_known(name)) {
+                        reason = format!("{reason}; the masters know no worker '{unknown}'");
+                    }
                     return Ok(facts.objection().unwrap_or(RecoveryDecision::Waits(reason)));
                 }
             }
@@ -103,9 +108,7 @@ impl Core {
             let (worker, lost) = (&request.worker.name, request.lost.join(", "));
             tracing::warn!(%worker, %lost, "shards continue from one worker; add workers now");
         }
-        let metadata = self.group.state();
-        let (epoch, databases) = (metadata.map().epoch, metadata.databases_on(&shards));
-        Ok(RecoveryDecision::Granted { epoch, shards, databases })
+        Ok(RecoveryDecision::Granted(self.group.state().grant(shards)))
     }
 }
 

@@ -65,7 +65,7 @@ impl Model {
                 }
             },
             Command::Transaction(_) => unreachable!("the simulation tests transactions"),
-            Command::Expire { .. } | Command::TrimFeeds { .. } | Command::LogWasLost => {
+            Command::Expire { .. } | Command::TrimFeeds { .. } | Command::LogWasLost { .. } => {
                 unreachable!("no database of the model has expiry or a feed")
             }
             Command::Commit(_) => unreachable!("a write is applied as commits, so it tests them"),
