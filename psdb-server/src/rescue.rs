@@ -135,7 +135,7 @@ They are given up permanently. Later writes than these may be lost:",
 
     let partial = worker.partial_transactions();
     println!("Transactions of which only a part is here: {}", partial.len());
-    for transaction in partial.iter().take(NAMES_SHOWN) {
+    for transaction in partial {
         let shards: Vec<String> = transaction.missing_on.iter().map(ToString::to_string).collect();
         let documents = transaction.documents.iter();
         let documents: Vec<String> = documents
