@@ -367,8 +367,8 @@ problem    no leader: shard 0
            if a majority of the replicas runs, wait for the election, and check the network \
 between their workers; 'shards' shows where they are
 problem    no majority of the replicas runs: shard 0
-           start workers until a majority of the replicas runs; if their disks are lost, restore a \
-backup into a new cluster, or rescue the documents with 'export --offline'
+           start workers until a majority of the replicas runs; if their disks are lost, run \
+'psdb-server recover --lost' on a surviving worker, as docs/recovery.md describes
 problem    node 'worker-2': its clock is off
            set the clock of that machine, preferably with NTP
 ";
