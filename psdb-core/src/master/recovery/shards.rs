@@ -92,7 +92,7 @@ impl Core {
             }
         }
 
-        // What was granted before has to be carried out, whoever has come back since.
+        // An earlier grant is carried out even if a lost worker has come back since.
         if shards.is_empty() {
             if let Some(objection) = facts.objection() {
                 return Ok(objection);

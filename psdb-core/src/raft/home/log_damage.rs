@@ -70,7 +70,7 @@ pub(crate) fn loss_in(
         None => return None,
     };
     let reason = format!(
-        "{what}; a running node copies that from another replica. If there is none, {}",
+        "{what}; a running node copies that from another replica. Without one, {}",
         cure(dir)
     );
     Some(Error::Corrupt { path: dir.join("wal").display().to_string(), offset: 0, reason })
