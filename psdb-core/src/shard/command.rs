@@ -95,6 +95,8 @@ pub enum Command {
         existing: Vec<DatabaseId>,
         /// The last one that they have created. Others up to it were deleted, and are closed now.
         last: DatabaseId,
+        /// The token of the last clearing of each database. A clearing that it lacks is done now.
+        cleared: Vec<(DatabaseId, u64)>,
     },
 }
 

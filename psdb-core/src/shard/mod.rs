@@ -56,6 +56,7 @@ mod id_index;
 mod index;
 mod indexes;
 mod just_deleted;
+mod lost_log;
 mod persistence;
 mod rules;
 mod runs;
@@ -513,14 +514,8 @@ impl StateMachine for Shard {
                 self.expire(trees, position, (database, now), documents)
             }
             Command::TrimFeeds { now } => self.trim_feeds(trees, now),
-            Command::LogWasLost { existing, last } => {
-                let is_deleted =
-                    |id: &DatabaseId| *id <= last && existing.binary_search(id).is_err();
-                for database in self.databases().filter(is_deleted).collect::<Vec<_>>() {
-                    self.apply(trees, position, Command::Close { database })?;
-                }
-                self.transactions.raise_floor(position.index);
-                self.break_feeds(trees, position)
+            Command::LogWasLost { existing, last, cleared } => {
+                self.continue_after_loss(trees, position, (&existing, last), cleared)
             }
             Command::FillIndex { database, index, after, max_documents } => {
                 let level = self.level;

@@ -53,13 +53,14 @@ impl SurvivorNote {
         };
         let steps = self.settlements.iter().filter(holds).map(|it| Box::new(it.step.clone()));
         let mut commands: Vec<Command> = steps.map(Command::Transaction).collect();
+        let mut cleared = Vec::new();
         for known in databases.iter().filter(|known| known.info.shards.contains(&shard)) {
             let (database, definitions) = (known.info.id, known.info.indexes.clone());
             commands.push(Command::Open { database, indexes: definitions.clone() });
-            commands.extend(known.cleared.map(|token| Command::Clear { database, token }));
+            cleared.extend(known.cleared.map(|token| (database, token)));
             commands.push(Command::SetIndexes { database, version: known.version, definitions });
         }
-        commands.push(Command::LogWasLost { existing: existing.clone(), last: *last });
+        commands.push(Command::LogWasLost { existing: existing.clone(), last: *last, cleared });
         commands
     }
 

@@ -2,6 +2,7 @@
 
 mod constraints;
 mod counting;
+mod lost_log;
 mod model;
 mod outdated;
 mod parallel;

@@ -13,7 +13,7 @@ use crate::shard::database::Effect;
 use crate::types::{DatabaseId, DocumentId, LogIndex, PlantedBug, ShardId, is_planted};
 
 /// The stored form of an intent.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct StoredIntent {
     pub(crate) id: TransactionId,
     /// The entry that has prepared it.
@@ -52,6 +52,18 @@ impl Intent {
         };
         let written = ReadSet::new(effects.iter().map(|(database, _)| keys_in(database)).collect());
         Intent { reads: ReadSet::new(stored.reads.clone()), stored, written, changes }
+    }
+
+    /// The same part without what it reads and writes in a database.
+    pub(super) fn without(&self, database: DatabaseId) -> Intent {
+        let (mut stored, mut changes) = (self.stored.clone(), self.changes.clone());
+        let mut written = self.written.reads().to_vec();
+        stored.reads.retain(|reads| reads.database != database);
+        stored.writes.retain(|(of, ..)| *of != database);
+        changes.retain(|change| change.database != database);
+        written.retain(|keys| keys.database != database);
+        let (reads, written) = (ReadSet::new(stored.reads.clone()), ReadSet::new(written));
+        Intent { stored, reads, written, changes }
     }
 
     /// Whether it changes what these reads would return.

@@ -133,6 +133,14 @@ impl Transactions {
         self.is_changed = true;
     }
 
+    /// Drops what all intents read and write in a database, and so their locks on it.
+    pub(super) fn release(&mut self, database: DatabaseId) {
+        for intent in Arc::make_mut(&mut self.intents) {
+            *intent = Arc::new(intent.without(database));
+            self.is_changed = true;
+        }
+    }
+
     fn intent_named(&self, name: u64) -> Option<&Arc<Intent>> {
         self.intents.iter().find(|intent| intent.has_name(name))
     }
