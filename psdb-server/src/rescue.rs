@@ -134,7 +134,12 @@ They are given up permanently. Later writes than these may be lost:",
     }
 
     let partial = worker.partial_transactions();
-    println!("Transactions of which only a part is here: {}", partial.len());
+    let certain = partial.iter().filter(|transaction| transaction.is_certain).count();
+    println!("Transactions of which only a part is here: {certain}");
+    if certain < partial.len() {
+        let doubtful = partial.len() - certain;
+        println!("Transactions that are whole, unless the network was split: {doubtful}");
+    }
     for transaction in partial {
         let shards: Vec<String> = transaction.missing_on.iter().map(ToString::to_string).collect();
         let documents = transaction.documents.iter();
@@ -142,8 +147,9 @@ They are given up permanently. Later writes than these may be lost:",
             .map(|(database, id)| format!("{:?} of database {database}", id.as_str()))
             .collect();
         println!(
-            "  {}: lost on shard {}; it has written {}",
+            "  {}: {} on shard {}; it has written {}",
             transaction.time,
+            if transaction.is_certain { "lost" } else { "may be lost" },
             shards.join(", "),
             listed(documents.iter().map(String::as_str))
         );

@@ -80,7 +80,7 @@ impl StoppedWorker {
         &self.replicas
     }
 
-    /// The committed transactions that some of its replicas have, and others lack.
+    /// The committed transactions that some of its replicas have, and others lack or may lack.
     pub fn partial_transactions(&self) -> &[PartialTransaction] {
         &self.transactions.partial
     }
@@ -125,8 +125,8 @@ fn read_replica(
     log: &RecoveredStream,
 ) -> Result<Option<(StoppedReplica, LogTail)>> {
     let Some(end) = offline.log_end(group, log)? else { return Ok(None) };
-    let tail =
-        LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), end.complete_until);
+    let committed = (end.committed, end.complete_until);
+    let tail = LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), committed);
     let mut tail = tail.map_err(|error| error.to_public())?;
     Offline::visit_commands(log, &mut |at, command| tail.add(at, command));
     let members = end.members.into_values().collect();

@@ -67,13 +67,14 @@ impl SurvivorNote {
     /// Logs the transactions of which these shards lack a part, with the names of the databases.
     fn report(&self, Grant { shards, databases, .. }: &Grant) {
         let name = |id| databases.iter().find(|it| it.info.id == id).map(|it| &it.info.name);
-        for PartialTransaction { time, documents, missing_on } in &self.partial {
+        for PartialTransaction { time, documents, missing_on, is_certain } in &self.partial {
             let documents = documents.iter().map(|(database, id)| {
                 format!("{} {:?}", name(*database).unwrap_or(&database.to_string()), id.as_str())
             });
             let documents = documents.collect::<Vec<_>>().join(", ");
+            let has = if *is_certain { "has" } else { "may have" };
             for shard in missing_on.iter().filter(|shard| shards.contains(shard)) {
-                tracing::warn!(%time, %shard, %documents, "a shard has lost its part of a transaction");
+                tracing::warn!(%time, %shard, %documents, "a shard {has} lost its part of a transaction");
             }
         }
     }

@@ -129,7 +129,9 @@ async fn recover(world: &World, cluster: &Cluster) -> (BTreeSet<String>, bool) {
 
     let path = Path::new("/psdb").join(SURVIVOR);
     let worker = StoppedWorker::open(&disk_of(cluster, SURVIVOR).await, &path).expect("opens");
-    let documents = worker.partial_transactions().iter().flat_map(|it| &it.documents);
+    // No two transactions conflict here, so a doubtful vote is a yes.
+    let partial = worker.partial_transactions().iter().filter(|it| it.is_certain);
+    let documents = partial.flat_map(|it| &it.documents);
     let reported = documents.map(|(_, id)| id.as_str().to_owned()).collect();
     let is_complete = worker.unchecked_shards().is_empty();
     worker.recover(LOST.map(String::from).into()).expect("leaves its note");

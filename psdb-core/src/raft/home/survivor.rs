@@ -44,6 +44,8 @@ pub(crate) struct LogEnd {
     pub(crate) voters: Vec<BTreeSet<NodeId>>,
     /// The time of its last command.
     pub(crate) time: Timestamp,
+    /// Its last entry that is known to be committed.
+    pub(crate) committed: LogIndex,
     /// The time of its last command that is known to be committed. It has all earlier ones. A
     /// leader that was cut off may have later entries, and lack those of its successor.
     pub(crate) complete_until: Timestamp,
@@ -106,6 +108,7 @@ impl LogEnd {
             members: members.nodes().map(|(node, member)| (*node, member.address())).gather(),
             voters: members.get_joint_config().clone(),
             time,
+            committed: LogIndex(committed.max(state.applied).map_or(0, |id| id.index)),
             complete_until,
             generation: Generation::of(voted.max(last.leader_id.term)),
             last,

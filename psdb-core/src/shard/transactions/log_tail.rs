@@ -4,11 +4,13 @@
 //! |---|---|---|
 //! | the commit | the vote, but no decision | that one gets the commit, too |
 //! | the commit | no vote | the transaction is partly there, which is reported |
+//! | the commit | a vote that may be uncommitted | it may be partly there, which is reported |
 //! | only the vote | no vote | it is aborted |
 //! | only the vote | only the vote | the leaders decide it as usual |
 //!
 //! The first case cannot be left to the leaders, since a shard forgets a commit when all others
-//! have it. Nor can the third: its client may still run, and send the commit.
+//! have it. Nor can the fourth: its client may still run, and send the commit. In the third case
+//! the entry may be that of a leader that was cut off, and be a no when it is applied.
 //!
 //! **Not supported:** comparing with the shards of other workers, or with entries that are purged.
 
@@ -22,17 +24,20 @@ use crate::sorted::{Sort as _, SortedMap, SortedSet};
 use crate::storage::Snapshot;
 use crate::types::{DatabaseId, DocumentId, LogIndex, ShardId, Timestamp};
 
-/// A committed transaction of which a shard has lost its part.
+/// A committed transaction of which a shard has lost its part, or may have lost it.
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PartialTransaction {
     /// When it was committed.
     pub time: Timestamp,
-    /// The documents that it has written on the other shards.
+    /// The documents that it has written, as far as the surviving replicas know them.
     pub documents: Vec<(DatabaseId, DocumentId)>,
     /// The shards that lack it.
     pub missing_on: Vec<ShardId>,
+    /// If false, these shards have its part in the uncommitted end of their logs. They lack it only
+    /// if that end comes from a leader that was cut off, and conflicts with it.
+    pub is_certain: bool,
 }
 
 /// A decision that a shard lacks.
@@ -57,6 +62,8 @@ pub(crate) struct Comparison {
 pub(crate) struct LogTail {
     /// The log has all entries after this one.
     begins_after: LogIndex,
+    /// The last entry that is known to be committed.
+    committed: LogIndex,
     /// The replica has all entries up to this time.
     time: Timestamp,
     /// Transactions up to this time may be purged, wholly or in part.
@@ -73,6 +80,8 @@ struct Vote {
     /// The other shards, each with an entry that is before its own vote.
     others: Vec<(ShardId, LogIndex)>,
     documents: Vec<(DatabaseId, DocumentId)>,
+    /// Its entry.
+    index: LogIndex,
 }
 
 impl LogTail {
@@ -80,16 +89,17 @@ impl LogTail {
     pub(crate) fn new(
         checkpoint: Option<&Snapshot>,
         begins_after: LogIndex,
-        time: Timestamp,
+        (committed, time): (LogIndex, Timestamp),
     ) -> Result<LogTail, StateError> {
         let stored = checkpoint.map(Transactions::open).transpose()?.unwrap_or_default();
         let votes = stored.intents.iter().map(|intent| {
             let documents = intent.stored.writes.iter().map(|it| (it.0, it.1.clone())).collect();
-            (intent.stored.id, Vote { others: intent.stored.others.clone(), documents })
+            let (others, index) = (intent.stored.others.clone(), intent.stored.index);
+            (intent.stored.id, Vote { others, documents, index })
         });
         let (votes, decided) = (votes.collect(), stored.committed.into_keys().collect());
         let commits = SortedMap::new();
-        Ok(LogTail { begins_after, time, purged_until: None, votes, commits, decided })
+        Ok(LogTail { begins_after, committed, time, purged_until: None, votes, commits, decided })
     }
 
     /// Takes the next command of the log, which is in the entry `index`.
@@ -102,7 +112,7 @@ impl LogTail {
             TransactionStep::Prepare { part, tested }
                 if !part.others.is_empty() && is_tested(&part.seen, tested, index) =>
             {
-                self.votes.insert(part.id, Vote::of(part));
+                self.votes.entry(part.id).or_insert(Vote::of(part, index));
             }
             TransactionStep::Finish { id, commits: false } => drop(self.decided.insert(id)),
             step @ (TransactionStep::Finish { id, .. } | TransactionStep::FinishAt { id, .. }) => {
@@ -149,11 +159,15 @@ impl LogTail {
                         .extend(missing_on.iter().map(|it| settle(abort.clone(), Some(*it)))),
                 }
             }
-            if let Some(time) = time.filter(|_| !missing_on.is_empty()) {
+
+            let Some(time) = time else { continue };
+            let doubtful = voted().filter(|(_, tail, vote)| vote.index > tail.committed);
+            let doubtful: Vec<ShardId> = doubtful.map(|(shard, ..)| shard).collect();
+            let lacking = [(missing_on.into_iter().collect(), true), (doubtful, false)];
+            for (missing_on, is_certain) in lacking.into_iter().filter(|it| !it.0.is_empty()) {
                 let documents = voted().flat_map(|(.., vote)| &vote.documents);
                 let documents = documents.filter(|it| !it.0.is_hidden()).cloned().collect();
-                let missing_on = missing_on.into_iter().collect();
-                found.partial.push(PartialTransaction { time, documents, missing_on });
+                found.partial.push(PartialTransaction { time, documents, missing_on, is_certain });
             }
         }
         found.partial.sort_small_by_key(|partial| partial.time);
@@ -181,11 +195,11 @@ impl LogTail {
 }
 
 impl Vote {
-    fn of(part: TransactionPart) -> Vote {
+    fn of(part: TransactionPart, index: LogIndex) -> Vote {
         let documents = part.writes.iter().flat_map(|writes| {
             let ids = writes.commits.iter().flat_map(Commit::ids);
             ids.map(|id| (writes.database, id.clone()))
         });
-        Vote { documents: documents.collect(), others: part.others }
+        Vote { documents: documents.collect(), others: part.others, index }
     }
 }
