@@ -145,7 +145,10 @@ impl Damage {
     }
 
     fn line(&self) -> String {
-        format!("{} is damaged at offset {}: {}", self.file, self.offset, self.reason)
+        match self.offset {
+            0 => format!("{} is damaged: {}", self.file, self.reason),
+            offset => format!("{} is damaged at offset {offset}: {}", self.file, self.reason),
+        }
     }
 
     fn json(&self) -> Json {

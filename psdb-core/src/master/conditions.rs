@@ -125,6 +125,11 @@ impl Core {
         problems.extend(damaged.into_iter().filter_map(named));
         problems.extend(wrong_clocks(&clocks));
         problems.extend(too_few_replicas(&metadata));
+        let lost = metadata.workers().filter(|it| metadata.check_not_lost(&it.name).is_err());
+        problems.extend(lost.map(|worker| NodeProblem {
+            node: worker.name.clone(),
+            problem: Symptom::GivenUp.finding("in a recovery, and cannot return").into(),
+        }));
         // The master and the worker of one node may report the same.
         problems.dedup();
         problems.sort_small_by(|a, b| a.node.cmp(&b.node));

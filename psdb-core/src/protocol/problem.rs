@@ -81,7 +81,7 @@ kinds! {
             "start the missing masters before you stop or restart another",
         NoMasterLeads "no_master_leads":
             "check the address and the network, and start masters until a majority runs; if a \
-             majority is lost permanently, see docs/recovery.md",
+             majority is lost permanently, or is being recovered, see docs/recovery.md",
         WorkerDown "worker_down":
             "start it; if its machine is lost, start a worker with a new name and remove this one",
         Leaderless "leaderless":
@@ -89,7 +89,8 @@ kinds! {
              between their workers; 'shards' shows where they are",
         MajorityLost "majority_lost":
             "start workers until a majority of the replicas runs; if their disks are lost, run \
-             'psdb-server recover --lost' on a surviving worker, as docs/recovery.md describes",
+             'psdb-server recover --lost' on a worker that has one, or restore a backup; see \
+             docs/recovery.md",
         ShardsAtRisk "shards_at_risk":
             "start the missing workers, or wait until their data is copied, before you stop \
              another worker",
@@ -149,6 +150,8 @@ kinds! {
         TooFewReplicas "too_few_replicas", "its shards lack replicas":
             "start new workers under new names, until there are as many as a shard has replicas; \
              then wait until the data is copied",
+        GivenUp "worker_given_up", "it was given up":
+            "start a worker under a new name, and remove this one when it has no shards",
     }
     // Released kinds keep their numbers, so these cannot stand with the first ones.
     found_later {

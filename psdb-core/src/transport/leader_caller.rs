@@ -352,7 +352,14 @@ impl LeaderCaller {
             }
             Ok(Reply::Failed(error)) if error.is_retryable() => {
                 attempts.uncertain |= error.outcome() == Outcome::Unknown;
-                attempts.note_failure(error.to_string(), timeout, waited());
+                // The error of the whole call names its target already.
+                let reason = match &error {
+                    Error::Unavailable { what, reason, .. } if what == target.what => {
+                        reason.clone()
+                    }
+                    _ => error.to_string(),
+                };
+                attempts.note_failure(reason, timeout, waited());
                 attempts.refused_by = Some(to.clone());
                 attempts.overload =
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));

@@ -49,8 +49,8 @@ impl StoppedWorker {
             reason: "it has no replicas of a worker; name the directory of one".into(),
             stale: false,
         };
-        let name = Identity::read(env, path)?.ok_or_else(no_worker)?.node;
         let offline = Offline::open(env, path)?;
+        let name = Identity::read(offline.env(), path)?.ok_or_else(no_worker)?.node;
         check_not_discarded(offline.env(), path)?;
 
         let (mut replicas, mut tails) = (Vec::new(), SortedMap::new());

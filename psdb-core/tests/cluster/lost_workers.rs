@@ -85,6 +85,8 @@ async fn a_survivor_gets_the_definitions_that_it_has_missed() {
             recover(&cluster, "master-1", 0).await.expect("recovers");
             restart(&cluster, &["master-1", "worker-1"]).await;
             until_status_says(&cluster, "psdb-server recover --lost").await;
+            let waits = cluster.new_client().status().await.expect_err("it waits").to_string();
+            assert_eq!(waits.matches("no answer from").count(), 1, "{waits}");
         }
 
         continue_from(&cluster, "worker-1", &LOST).await;
@@ -122,7 +124,7 @@ async fn lost_workers_that_come_back_end() {
         } else {
             crash(&cluster, &LOST).await;
         }
-        continue_from(&cluster, "worker-1", &LOST).await;
+        continue_from(&cluster, "worker-1", &[LOST[0], LOST[1], "worker-4"]).await;
         until_status_says(&cluster, "its shards lack replicas").await;
 
         // The masters keep the names and the short shards over a restart.
@@ -139,6 +141,9 @@ async fn lost_workers_that_come_back_end() {
         let client = with_problems(&cluster, &[ProblemKind::TooFewReplicas]).await;
         check_filled(&client, "notes").await;
         fill(&client, "more").await;
+
+        // No worker had the third name, so it is free.
+        grow_back(&cluster, &["worker-4", "worker-5"]).await;
     }
 }
 
@@ -203,6 +208,12 @@ async fn in_a_larger_cluster_each_shard_gets_one_survivor() {
         }
         for survivor in survivors {
             continue_from(&cluster, survivor, lost).await;
+        }
+
+        if replicas == 3 {
+            until_status_says(&cluster, "it was given up").await;
+            let problems = cluster.new_client().status().await.expect("answers").problems;
+            assert!(problems.iter().all(|it| it.kind() != ProblemKind::WorkerDown), "{problems:?}");
         }
 
         for worker in &["worker-6", "worker-7", "worker-8"][..lost.len()] {

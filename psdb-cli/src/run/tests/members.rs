@@ -368,7 +368,7 @@ problem    no leader: shard 0
 between their workers; 'shards' shows where they are
 problem    no majority of the replicas runs: shard 0
            start workers until a majority of the replicas runs; if their disks are lost, run \
-'psdb-server recover --lost' on a surviving worker, as docs/recovery.md describes
+'psdb-server recover --lost' on a worker that has one, or restore a backup; see docs/recovery.md
 problem    node 'worker-2': its clock is off
            set the clock of that machine, preferably with NTP
 ";

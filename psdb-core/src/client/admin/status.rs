@@ -142,6 +142,7 @@ fn freshest(mut reported: Vec<NodeProblem>, nodes: &[NodeReport]) -> Vec<NodePro
             ProblemKind::WrongClock
                 | ProblemKind::OldRelease
                 | ProblemKind::TooFewReplicas
+                | ProblemKind::GivenUp
                 | ProblemKind::Unknown
         ) || checks().all(|check| check.name != *node)
     });
@@ -156,6 +157,23 @@ fn freshest(mut reported: Vec<NodeProblem>, nodes: &[NodeReport]) -> Vec<NodePro
     }
     reported.sort_small_by(|one, other| one.node.cmp(&other.node));
     reported
+}
+
+/// Removes the problems of workers that a recovery explains, since their advice would be wrong.
+fn keep_causes(problems: &mut Vec<Problem>) {
+    let all = problems.clone();
+    let has = |name: &String, kind| {
+        let is_its = |it: &Problem| matches!(it, Problem::Reported { node, .. } if node == name);
+        all.iter().any(|it| is_its(it) && it.kind() == kind)
+    };
+    problems.retain(|problem| match problem {
+        Problem::Unusable { worker, .. } => !has(worker, ProblemKind::RecoveryWaits),
+        Problem::Worker { name, .. } => !has(name, ProblemKind::GivenUp),
+        _ => true,
+    });
+    if let Some(at) = problems.iter().position(|it| it.kind() == ProblemKind::RecoveryWaits) {
+        problems[..=at].rotate_right(1);
+    }
 }
 
 /// The shards that have no leader, or no replica to spare.
@@ -260,17 +278,7 @@ impl Client {
             problems.extend(nodes.iter().filter_map(|node| node.unreachable(&nodes)));
             problems.extend(restore);
             problems.extend(freshest(reported, &nodes).into_iter().map(Problem::from));
-            // A worker that waits for its recovery runs no replica. Nothing else is wrong with it.
-            let waiting = problems.iter().position(|it| it.kind() == ProblemKind::RecoveryWaits);
-            if let Some(waiting) = waiting.map(|at| problems.remove(at)) {
-                problems.retain(|problem| match (problem, &waiting) {
-                    (Problem::Unusable { worker, .. }, Problem::Reported { node, .. }) => {
-                        worker != node
-                    }
-                    _ => true,
-                });
-                problems.insert(0, waiting);
-            }
+            keep_causes(&mut problems);
 
             let has_one_replica = shards.first().is_some_and(|shard| shard.replicas.len() == 1)
                 && problems.iter().all(|problem| problem.kind() != ProblemKind::TooFewReplicas);

@@ -103,6 +103,9 @@ impl Core {
             }
             shards.extend(births.keys());
             let (epoch, worker) = (metadata.map().epoch, registration(&request.worker));
+            // A misspelt name must not keep a later worker out. An outdated map may lack a name.
+            let is_known = |it: &NodeId| facts.is_map_outdated() || metadata.worker(*it).is_some();
+            let lost = lost.iter().copied().filter(is_known).gather();
             let survival = Survival { epoch, worker, lost, births };
             self.propose(&Command::RecoverShards(Box::new(survival)), timeout).await?;
             let (worker, lost) = (&request.worker.name, request.lost.join(", "));

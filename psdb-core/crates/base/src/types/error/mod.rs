@@ -350,11 +350,11 @@ pub enum Error {
         reason: String,
     },
     /// Stored data is damaged. Restore this node from its peers or from a backup.
-    #[error("corrupt data in {path} at offset {offset}: {reason}")]
+    #[error("corrupt data in {path}{}: {reason}", at_offset(*offset))]
     Corrupt {
         /// The damaged file.
         path: String,
-        /// Where in the file, in bytes.
+        /// Where in the file, in bytes; 0 also if that is not known.
         offset: u64,
         /// What is wrong there.
         reason: String,
@@ -608,6 +608,11 @@ fn lost_lock(name: &str, token: Option<u64>) -> String {
         || format!("the request for lock '{name}' is lost"),
         |token| format!("lock '{name}' is not held with token {token}"),
     )
+}
+
+/// The place of damage in the text of an error, if it is known.
+fn at_offset(offset: u64) -> String {
+    if offset == 0 { String::new() } else { format!(" at offset {offset}") }
 }
 
 impl Error {
