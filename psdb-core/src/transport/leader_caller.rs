@@ -79,14 +79,28 @@ pub struct Attempts {
     /// Whether some attempt may have been applied.
     pub uncertain: bool,
     /// Why the last attempt failed.
-    reason: Option<String>,
-    /// The node whose answer that reason is. It says more than the silence of other nodes.
+    cause: Option<Cause>,
+    /// The node whose answer that cause is. It says more than the silence of other nodes.
     refused_by: Option<Address>,
-    /// The longest timeout that an attempt has used up, and its reason.
-    longest_timeout: Option<(Duration, String)>,
+    /// The longest timeout that an attempt has used up, and its cause.
+    longest_timeout: Option<(Duration, Cause)>,
     /// The leader's last error, if that was [`Error::Overloaded`].
     overload: Option<Error>,
     pauses: u32,
+}
+
+/// Why an attempt has failed.
+#[derive(Clone, Debug)]
+struct Cause {
+    /// What is unavailable, if the node has said so. It replaces the name of the call's target.
+    what: Option<String>,
+    reason: String,
+}
+
+impl From<String> for Cause {
+    fn from(reason: String) -> Cause {
+        Cause { what: None, reason }
+    }
 }
 
 /// Calls the leaders of groups, and remembers them. Clones share what they know.
@@ -216,7 +230,7 @@ impl LeaderCaller {
                 };
                 let step = ended.unwrap_or_else(|leader| {
                     attempts.uncertain |= !is_planted(PlantedBug::OutcomeDenied);
-                    attempts.reason = Some(format!("{next} does not answer"));
+                    attempts.cause = Some(format!("{next} does not answer").into());
                     attempts.overload = None;
                     self.leaders.lock().insert(target.group, leader.clone());
                     Step::Hint(leader)
@@ -332,7 +346,7 @@ impl LeaderCaller {
                     && !is_planted(PlantedBug::OutcomeDenied);
                 if attempts.refused_by.as_ref().is_none_or(|node| node == to) {
                     attempts.refused_by = None;
-                    attempts.note_failure(error.to_string(), timeout, waited());
+                    attempts.note_failure(error.to_string().into(), timeout, waited());
                 }
                 attempts.overload = None;
                 return Some(Step::Next);
@@ -343,23 +357,20 @@ impl LeaderCaller {
         Some(match frame::decode::<Reply<A>>(&reply) {
             Ok(Reply::Done(answer)) => Step::Done(answer),
             Ok(Reply::NotLeader(leader)) => {
-                attempts.reason = Some(format!("{} is not the leader", to.described()));
+                attempts.cause = Some(format!("{} is not the leader", to.described()).into());
                 leader.map_or(Step::Next, Step::Hint)
             }
             Ok(Reply::NotHere) => {
-                attempts.reason = Some(format!("{} has no replica", to.described()));
+                attempts.cause = Some(format!("{} has no replica", to.described()).into());
                 Step::NotHere
             }
             Ok(Reply::Failed(error)) if error.is_retryable() => {
                 attempts.uncertain |= error.outcome() == Outcome::Unknown;
-                // The error of the whole call names its target already.
-                let reason = match &error {
-                    Error::Unavailable { what, reason, .. } if what == target.what => {
-                        reason.clone()
-                    }
-                    _ => error.to_string(),
+                let cause = match error.clone() {
+                    Error::Unavailable { what, reason, .. } => Cause { what: Some(what), reason },
+                    error => error.to_string().into(),
                 };
-                attempts.note_failure(reason, timeout, waited());
+                attempts.note_failure(cause, timeout, waited());
                 attempts.refused_by = Some(to.clone());
                 attempts.overload =
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
@@ -371,8 +382,9 @@ impl LeaderCaller {
             Ok(Reply::Failed(error)) => Step::Failed(error),
             Err(error) => {
                 attempts.uncertain = true;
-                attempts.reason =
-                    Some(format!("the reply of {} does not decode: {error}", to.described()));
+                attempts.cause = Some(
+                    format!("the reply of {} does not decode: {error}", to.described()).into(),
+                );
                 Step::Next
             }
         })
@@ -393,7 +405,7 @@ impl LeaderCaller {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             if let Some(reason) = self.transport.has_ended() {
-                attempts.reason = Some(reason);
+                attempts.cause = Some(reason.into());
                 attempts.overload = None;
                 return Err(attempts.give_up(target.what));
             }
@@ -440,13 +452,13 @@ impl Attempts {
 
     /// Notes why an attempt has failed. The last attempts get only the rest of the call's time, and
     /// their few milliseconds would hide how long a node was silent.
-    fn note_failure(&mut self, mut reason: String, timeout: Duration, waited: Duration) {
+    fn note_failure(&mut self, mut cause: Cause, timeout: Duration, waited: Duration) {
         match &self.longest_timeout {
             _ if waited < timeout / 2 => {}
-            Some((longest, earlier)) if *longest > timeout => reason.clone_from(earlier),
-            _ => self.longest_timeout = Some((timeout, reason.clone())),
+            Some((longest, earlier)) if *longest > timeout => cause.clone_from(earlier),
+            _ => self.longest_timeout = Some((timeout, cause.clone())),
         }
-        self.reason = Some(reason);
+        self.cause = Some(cause);
     }
 
     /// Returns the final error of a request that ended with `error`. Its outcome covers all
@@ -468,8 +480,8 @@ impl Attempts {
             return overload.clone();
         }
         let outcome = if self.uncertain { Outcome::Unknown } else { Outcome::NotApplied };
-        let reason =
-            self.reason.clone().unwrap_or_else(|| "no node with a replica is known".into());
-        Error::Unavailable { what: what.to_owned(), reason, outcome }
+        let unknown = || "no node with a replica is known".to_owned().into();
+        let Cause { what: named, reason } = self.cause.clone().unwrap_or_else(unknown);
+        Error::Unavailable { what: named.unwrap_or_else(|| what.to_owned()), reason, outcome }
     }
 }
