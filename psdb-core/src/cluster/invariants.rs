@@ -261,7 +261,8 @@ impl Cluster {
     fn observe(&self) -> BoxFuture<'_, (Vec<ReplicaState>, Option<Moving>)> {
         Box::pin(async move {
             let nodes = self.0.nodes.lock().await;
-            let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
+            let running = nodes.iter().filter(|(_, node)| node.failure().is_none());
+            let running = running.filter_map(|(name, node)| Some((name, node.handler()?)));
             let running: Vec<_> = running.collect();
             let replicas = running.iter().flat_map(|(name, handler)| observe_node(name, handler));
             let replicas = replicas.collect();
