@@ -524,7 +524,7 @@ async fn run_ticks(core: Arc<Core>) {
         if core.is_recovering() {
             core.recover(&mut surveys).await;
         } else if core.group.leads() {
-            core.look_for_successors(&mut surveys);
+            core.call_silent_workers(&mut surveys);
             core.lead(&mut finishing).await;
         } else {
             finishing.clear();

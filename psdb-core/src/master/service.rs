@@ -202,7 +202,7 @@ impl Core {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
             // Every master answers the first six itself (`Shared::master_message`), and workers
-            // the next three. No envelope has the last one.
+            // the next four. No envelope has the last one.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
             | MasterRequest::GetSession
@@ -211,6 +211,7 @@ impl Core {
             | MasterRequest::CheckMaster
             | MasterRequest::CheckWorker
             | MasterRequest::Survey { .. }
+            | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::GetActivity
             | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
         }

@@ -458,6 +458,7 @@ impl MasterRequest {
             | MasterRequest::Introduce(_)
             | MasterRequest::Survey { .. }
             | MasterRequest::RecoverShards(_)
+            | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::EndHold { .. }
             | MasterRequest::ReportCondition(_)
             | MasterRequest::Access(AccessRequest::Follow { .. }) => return None,

@@ -459,6 +459,14 @@ pub enum MasterRequest {
     CheckWorker,
     /// A worker asks to continue the shards whose other workers are lost. From level 5 on.
     RecoverShards(Box<ShardRecovery>),
+    /// The leading master tells a worker that sends no heartbeats where the masters are. Release
+    /// 0.1.2 cannot read it.
+    AnnounceMasters {
+        /// The number of their cluster.
+        cluster: u64,
+        /// Their addresses.
+        masters: Vec<Address>,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

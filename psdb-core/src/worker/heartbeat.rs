@@ -53,8 +53,6 @@ const SILENCE_WARNING: Duration = Duration::from_secs(15);
 struct Heartbeats {
     core: Arc<Core>,
     masters: LeaderCaller,
-    /// The masters of the last answer, then the configured ones.
-    addresses: Vec<Address>,
     /// When a master has answered last, or its silence was logged.
     quiet_since: Instant,
 }
@@ -62,8 +60,7 @@ struct Heartbeats {
 impl Heartbeats {
     fn new(core: Arc<Core>) -> Heartbeats {
         let masters = LeaderCaller::new(core.env.clone(), core.transport.clone());
-        let addresses = core.options.masters.clone();
-        Heartbeats { quiet_since: core.env.instant(), core, masters, addresses }
+        Heartbeats { quiet_since: core.env.instant(), core, masters }
     }
 
     /// Runs until the worker stops. A stop interrupts requests and pauses. It does not interrupt
@@ -148,7 +145,7 @@ impl Heartbeats {
 
     /// Returns the masters' decision on a recovery of shards, or notes what it waits for.
     async fn decision(&self, survivor: &Survivor) -> Option<RecoveryDecision> {
-        let reason = match survivor.ask(&self.core, (&self.masters, &self.addresses)).await {
+        let reason = match survivor.ask(&self.core, (&self.masters, &self.addresses())).await {
             Ok(RecoveryDecision::Waits(reason)) => reason,
             Ok(decision) => {
                 self.core.survivor_waits_for.send_replace(None);
@@ -180,7 +177,7 @@ impl Heartbeats {
         };
         let request = MasterRequest::ReportCondition(condition);
         let group = GroupId::METADATA;
-        let masters = &self.addresses;
+        let masters = &self.addresses();
         let reply = self.masters.call::<_, MasterResponse>(
             "the masters",
             Service::Master,
@@ -206,7 +203,7 @@ impl Heartbeats {
         self.quiet_since = self.core.env.instant();
         *self.core.heard.lock() = Some(self.quiet_since);
         self.core.directory.join(reply.cluster).await?;
-        self.learn_masters(reply.masters);
+        *self.core.masters.write() = reply.masters;
 
         let Some(map) = reply.map else { return Ok(None) };
         let generation = Generation::of(map.epoch.0);
@@ -214,19 +211,17 @@ impl Heartbeats {
         Ok((followed.generation == generation).then_some(map))
     }
 
-    /// Puts the current masters first. The configured ones stay in the list, for the case that all
-    /// others are gone.
-    fn learn_masters(&mut self, masters: Vec<Address>) {
-        let configured = self.core.options.masters.iter();
-        let others = configured.filter(|address| !masters.contains(address)).cloned();
-        self.addresses = masters.iter().cloned().chain(others).collect();
-        *self.core.masters.write() = masters;
+    /// The current masters, then the configured ones, for the case that all others are gone.
+    fn addresses(&self) -> Vec<Address> {
+        let current = self.core.masters.read().clone();
+        let configured = self.core.options.masters.iter().filter(|at| !current.contains(at));
+        current.iter().chain(configured).cloned().collect()
     }
 
     async fn send(&self, heartbeat: Heartbeat) -> Result<HeartbeatReply> {
         let request = MasterRequest::Heartbeat(heartbeat);
         let group = GroupId::METADATA;
-        let masters = &self.addresses;
+        let masters = &self.addresses();
         let answer = self.masters.call(
             "the masters",
             Service::Master,

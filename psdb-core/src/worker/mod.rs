@@ -160,7 +160,7 @@ struct Core {
     /// A random number of this start. It distinguishes two starts with the same incarnation, as a
     /// copied directory has them.
     start: u64,
-    /// The addresses of the masters, from the last heartbeat's answer.
+    /// The addresses of the masters, from the last answer to a heartbeat or their announcement.
     masters: RwLock<Vec<Address>, rank::WorkerMasters>,
     /// When the masters last accepted a heartbeat.
     heard: Mutex<Option<Instant>, rank::WorkerHeard>,
@@ -471,6 +471,12 @@ impl Core {
             }
             Ok(MasterRequest::Survey { adopt }) => {
                 self.survey(adopt).await.map(|survey| MasterResponse::Survey(Box::new(survey)))
+            }
+            Ok(MasterRequest::AnnounceMasters { cluster, masters }) => {
+                if self.directory.identity().cluster == Some(cluster) {
+                    *self.masters.write() = masters;
+                }
+                Ok(MasterResponse::Done)
             }
             _ => return self.not_a_master(),
         };

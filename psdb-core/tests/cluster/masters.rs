@@ -236,3 +236,22 @@ async fn a_master_that_has_missed_a_removal_is_admitted_by_the_smaller_majority(
     cluster.restart("master-3").await.expect("restarts");
     cluster.client().create_database("notes").await.expect("two of three masters do it");
 }
+
+/// The worker sends its heartbeats to a master that is gone, and no node there can name the others.
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_has_missed_all_new_masters_is_told_where_they_are() {
+    let cluster = three_and_three(42).masters(1).start().await.expect("starts");
+    cluster.partition(&["worker-1"], &["master-1", "master-2", "master-3"]);
+    for master in ["master-2", "master-3"] {
+        cluster.add_master(master).await.expect("joins");
+    }
+    let client = cluster.client();
+    let has_status = async |status| {
+        let workers = client.workers().await.unwrap_or_default();
+        workers.iter().any(|worker| worker.name == "worker-1" && worker.status == status)
+    };
+    cluster.crash("master-1").await.expect("crashes");
+    eventually(&cluster, "it is missed", || has_status(WorkerStatus::Dead)).await;
+    cluster.heal();
+    eventually(&cluster, "it sends heartbeats", || has_status(WorkerStatus::Alive)).await;
+}

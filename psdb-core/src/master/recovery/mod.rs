@@ -26,9 +26,7 @@ mod shards;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use futures_util::stream::FuturesUnordered;
 
 use super::Core;
 use super::service::{Answer, registration};
@@ -204,8 +202,9 @@ impl Core {
         tracing::warn!(master = %self.options.name, "the recovery is complete; add masters now");
     }
 
-    /// Asks the workers that send no heartbeats whether they follow later masters. Does not wait.
-    pub(super) fn look_for_successors(self: &Arc<Self>, surveys: &mut Surveys) {
+    /// Asks the workers that send no heartbeats whether they follow later masters. Those that do
+    /// not are told where the masters are, since all that they know may be gone. Does not wait.
+    pub(super) fn call_silent_workers(self: &Arc<Self>, surveys: &mut Surveys) {
         if surveys.watch.as_ref().is_some_and(|watch| !watch.is_finished()) {
             return;
         }
@@ -213,19 +212,22 @@ impl Core {
         let others = metadata.workers().filter(|worker| worker.name != self.options.name);
         let silent = others.filter(|worker| self.health.is_silent(worker));
         let silent: Vec<Address> = silent.map(|worker| worker.address.clone()).collect();
-        if silent.is_empty() {
-            return;
-        }
+        let Some(settings) = metadata.settings().filter(|_| !silent.is_empty()) else { return };
+        let (cluster, masters) = (settings.cluster, self.master_addresses());
+        let announcement = MasterRequest::AnnounceMasters { cluster, masters };
 
         let core = self.clone();
         surveys.watch = Some(self.env.spawn(async move {
-            let asked = silent.iter().map(|at| core.survey(at, None));
-            let mut answers: FuturesUnordered<_> = asked.collect();
-            while let Some(answer) = answers.next().await {
-                if let Some((_, answer)) = answer {
+            let (core, announcement) = (&core, &announcement);
+            let call = |at| async move {
+                let Some((_, answer)) = core.survey(at, None).await else { return };
+                let is_replaced =
                     core.is_replaced_by(answer.follows.generation, &answer.heartbeat.name);
+                if !is_replaced {
+                    core.ask_node(at, &announcement).await;
                 }
-            }
+            };
+            join_all(silent.iter().map(call)).await;
             core.env.sleep(SILENT_WORKERS_INTERVAL).await;
         }));
     }
