@@ -328,6 +328,8 @@ impl Master {
             tracing::warn!(master = %self.name(), "a task of this master did not end in time");
         }
         if let Some(core) = self.shared.core.get() {
+            // The mover owns its tasks and they own it, so dropping it would not end them.
+            core.mover.step_down();
             core.group.shutdown().await;
         }
     }

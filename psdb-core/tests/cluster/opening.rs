@@ -199,3 +199,23 @@ async fn callers_on_one_thread_share_syncs() {
     assert!(inserted.iter().all(Result::is_ok));
     assert_eq!(disk.stats().syncs - before, 2);
 }
+
+/// A task that outlived `close` would keep files open, and a loop could use up the descriptors.
+#[tokio::test(start_paused = true)]
+async fn no_task_outlives_a_close_at_any_point_of_the_start() {
+    let (env, _disk) = closed_database(9, 1).await;
+    let metrics = tokio::runtime::Handle::current().metrics();
+    let run = async |rounds| {
+        for _ in 0..rounds {
+            tokio::task::yield_now().await;
+        }
+    };
+    for rounds in 0..50 {
+        let cluster = open(&env).await;
+        run(rounds).await;
+        cluster.close().await.expect("closes");
+        drop(cluster);
+        run(100).await;
+        assert_eq!(metrics.num_alive_tasks(), 0, "closed after {rounds} rounds");
+    }
+}
