@@ -68,6 +68,7 @@ fn an_export_has_all_of_a_transaction_or_nothing() {
     shell.done("count lambda d: d['v']");
     shell.kill();
 
+    fs::remove_file(data.join("wal/end")).expect("it would show that the log was longer");
     let segments = fs::read_dir(data.join("wal")).expect("a log");
     let mut segments = segments.map(|entry| entry.expect("an entry").path());
     let (segment, log, first) = segments

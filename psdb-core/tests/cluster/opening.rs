@@ -177,7 +177,7 @@ async fn a_power_loss_while_opening_or_closing_loses_nothing() {
         assert!((acknowledged..=11).contains(&found), "step {step}: {found} of {acknowledged}");
         notes.insert_one(&json!({"n": 11})).await.expect("it accepts writes again");
         if !was_interrupted {
-            assert!(step > 40 && names(&disk, "wal") == ["00000002.log"], "{step} steps");
+            assert!(step > 40 && names(&disk, "wal") == ["00000002.log", "end"], "{step} steps");
             break;
         }
     }

@@ -184,6 +184,11 @@ fn every_flipped_byte_of_every_file_is_detected_or_harmless() {
         let harmless: u64 = halves.iter().map(|(_, harmless)| harmless).sum();
         assert_eq!(detected + harmless, content.len() as u64);
 
+        // A damaged end mark is ignored.
+        if path.ends_with("wal/end") {
+            assert_eq!(detected, 0);
+            continue;
+        }
         // Most changes of a page file are harmless, since they are in free pages or in the older
         // superblock. In the other files, only changes of the seal are harmless.
         let is_pages = path.ends_with("pages");

@@ -32,8 +32,8 @@
 //! Invariants:
 //! 1. `done(Ok)` is called only when the records are durable, and in the order of submission.
 //! 2. At most one batch is unsynced, so only the last batch of the last segment may be torn.
-//!    `recovery` cuts only that batch off; any other damage is [`StorageError::Corrupt`], unless it
-//!    is confined to payloads of entries.
+//!    `recovery` cuts only that batch off, and only if it is beyond the `end_mark`. Any other
+//!    damage is [`StorageError::Corrupt`], unless it is confined to payloads of entries.
 //! 3. After an I/O error the log is poisoned: nothing more is written and nothing is retried.
 //! 4. Records that would contradict the log are refused before they are written.
 //! 5. One owner at a time: the directory is locked until the last write has ended.
@@ -46,6 +46,7 @@
 
 mod batch;
 mod damaged_entries;
+mod end_mark;
 mod entry_index;
 mod preallocation;
 mod queue;

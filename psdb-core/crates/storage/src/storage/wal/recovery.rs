@@ -16,7 +16,8 @@
 //! invalid one, such as the seal of a clean close, proves that the invalid one was durable. That is
 //! reported, and nothing is changed. A segment's checkpoint cannot be torn: it was durable before
 //! the segment got its name. If only payloads of entries are damaged (`damaged_entries`), the batch
-//! is replayed, and these payloads are returned as they are.
+//! is replayed, and these payloads are returned as they are. A log that ends before its `end_mark`
+//! has lost durable batches, which is reported too.
 //!
 //! **Written once more.** After a failed sync, the system may show bytes that the disk does not
 //! have, and another sync does not write them. Only the last batch or the name of the last segment
@@ -39,6 +40,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::batch::{Batch, BatchBuffer, BatchReader, Chain, Found, Salt};
+use super::end_mark::EndMark;
 use super::record::{Part, Parts, Record, encode_checkpoint, repeat_bytes};
 use super::segment::{self, HEADER_BYTES, Segment, SegmentHeader, file_name};
 use super::streams::{Bounds, Live, StreamState, Streams};
@@ -130,7 +132,7 @@ fn read_all(
         SegmentFile::open(disk, dir, *number, mode)
     };
 
-    let mut replay = Replay::default();
+    let mut replay = Replay::until(EndMark::read(disk, dir));
     let mut last = None;
     let mut rest = numbers.iter();
     let mut next = rest.next().map(open).transpose()?;
@@ -138,6 +140,18 @@ fn read_all(
         // The next header says where this segment ends.
         next = rest.next().map(open).transpose()?;
         last = Some(replay.segment(segment, next.as_ref().map(|next| next.header.chain))?);
+    }
+
+    if let Some(last) = &last
+        && let Some(mark) = replay.unreached_mark(last.segment.header.number)
+    {
+        let (offset, bytes) = &last.last_batch;
+        return Err(if mark.segment > last.segment.header.number {
+            StorageError::corrupt(&dir.join(file_name(mark.segment)), 0, "the segment is missing")
+        } else {
+            let reason = "the log ends here, but later writes were durable";
+            StorageError::corrupt(&last.segment.path, offset + bytes.len() as u64, reason)
+        });
     }
 
     // If a live entry is in no segment, then a segment before the oldest is missing.
@@ -165,6 +179,7 @@ fn first_segment(
     replay: &mut Replay,
     stats: &mut WalStats,
 ) -> Result<Segment, StorageError> {
+    EndMark::remove(&**env.disk(), dir)?;
     let number = 1;
     let salt = Salt::new(env.random_u64(), number);
     let header = SegmentHeader { number, salt, chain: Chain::START };
@@ -210,7 +225,8 @@ pub(super) fn make(
             batch.clear(MADE_BATCH_BYTES);
         }
     }
-    Segment::create(&**env.disk(), dir, header, &content, None).map(drop)
+    Segment::create(&**env.disk(), dir, header, &content, None)?;
+    EndMark::remove(&**env.disk(), dir)
 }
 
 /// The state of a stream before its first entry is appended.
@@ -332,9 +348,15 @@ pub(super) struct Replay {
     chain: Option<Chain>,
     /// Whether the last batch so far is a seal.
     is_sealed: bool,
+    end_mark: Option<EndMark>,
 }
 
 impl Replay {
+    /// Begins a replay that should reach `end_mark`.
+    pub(super) fn until(end_mark: Option<EndMark>) -> Replay {
+        Replay { end_mark, ..Replay::default() }
+    }
+
     /// Replays one segment until the chain reaches `end`, the chain in the header of the next
     /// segment. The last segment has no `end`, and may end with a torn batch.
     pub(super) fn segment(
@@ -370,7 +392,8 @@ impl Replay {
                 } else {
                     reader.find_later(offset + 1, next).map_err(read_failed)?
                 };
-                found = if end.is_some() || later.is_some() {
+                let was_durable = later.is_some() || self.unreached_mark(header.number).is_some();
+                found = if end.is_some() || was_durable {
                     reader.read_despite_entries(offset).map_err(read_failed)?
                 } else {
                     Found::Damage(reason)
@@ -407,7 +430,7 @@ impl Replay {
         }
 
         let torn_bytes = reader.begun_bytes(offset).map_err(read_failed)?;
-        let last_batch = match reader.read_or_reread(last_offset).map_err(read_failed)? {
+        let last_batch = match reader.read_despite_entries(last_offset).map_err(read_failed)? {
             Found::Batch(batch) => batch.bytes.to_vec(),
             // Only that of the last segment is written again.
             _ if end.is_some() => Vec::new(),
@@ -496,6 +519,12 @@ impl Replay {
         }
         self.streams.begin_segment(segment);
         Ok(())
+    }
+
+    /// Returns the end mark, if it is beyond this replay of the segments up to `segment`.
+    pub(super) fn unreached_mark(&self, segment: u64) -> Option<EndMark> {
+        let reached = EndMark { segment, sequence: self.chain?.sequence };
+        self.end_mark.filter(|mark| *mark > reached)
     }
 
     /// Whether a checkpoint has been replayed.

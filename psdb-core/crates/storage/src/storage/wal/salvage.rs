@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::batch::Chain;
+use super::end_mark::EndMark;
 use super::recovery::{Replay, SegmentFile, make};
 use super::segment::{file_name, number_of};
 use super::{RecoveredStream, Wal};
@@ -55,7 +56,8 @@ impl Wal {
         };
 
         let mut log = SalvagedLog::default();
-        let mut replay = Replay::default();
+        let end_mark = EndMark::read(disk, dir);
+        let mut replay = Replay::until(end_mark);
         for number in &segments {
             let Some(segment) = open(*number)? else {
                 log.note_damage(*number, &replay);
@@ -65,7 +67,7 @@ impl Wal {
             let next = if has_next { open(number + 1)? } else { None };
             let end: Option<Chain> = next.map(|next| next.header.chain);
 
-            let mut fresh = Replay::default();
+            let mut fresh = Replay::until(end_mark);
             let target = if log.is_complete { &mut replay } else { &mut fresh };
             let is_intact = unless_damaged(target.segment(segment, end))?.is_some();
             if fresh.has_begun() {
@@ -77,6 +79,11 @@ impl Wal {
             } else if end.is_none() && Some(number) != segments.last() {
                 log.note_damage(number + 1, &replay);
             }
+        }
+        if let Some(last) = segments.last().copied().filter(|_| log.is_complete)
+            && replay.unreached_mark(last).is_some()
+        {
+            log.note_damage(last, &replay);
         }
         Ok(SalvagedLog { streams: replay.contents(), segments, ..log })
     }

@@ -3,7 +3,7 @@
 //! For each batch of the queue it does these steps, in [`Env::blocking`]:
 //!
 //! 1. Begin a new segment if the current one is full.
-//! 2. Write the batch and sync it.
+//! 2. Write the batch, sync it, and move the end mark behind it.
 //! 3. Apply its records to [`Streams`](super::streams::Streams).
 //! 4. Answer the callers that wait.
 //! 5. Maintain the files. If the log is too long or damaged, copy some live entries of the oldest
@@ -33,13 +33,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::batch::{BatchBuffer, Chain, HEADER_BYTES, MAX_RECORD_BYTES, Salt};
+use super::end_mark::EndMark;
 use super::entry_index::Place;
 use super::preallocation::{self, Preallocator};
 use super::queue::{Submission, Work};
 use super::record::{Record, encode_checkpoint, encode_repeat, encode_seal, repeat_bytes};
 use super::segment::{Segment, SegmentHeader, file_name};
 use super::{DirectoryLock, Shared, WalOptions};
-use crate::env::Env;
+use crate::env::{Env, File};
 use crate::storage::LOG_TARGET;
 use crate::storage::headroom::is_scarce;
 use crate::storage::{DiskRoom, StorageError};
@@ -78,6 +79,7 @@ pub(super) struct Writer {
     /// Where the last batch begins in the segment.
     batch_at: u64,
     buffer: BatchBuffer,
+    end_mark: Option<Arc<dyn File>>,
     spare: Preallocator,
     /// Up to where the segment has zeros; `None` if it is to get no more.
     prepared: Option<u64>,
@@ -196,6 +198,7 @@ impl Writer {
             chain,
             batch_at,
             buffer,
+            end_mark: None,
             spare,
             prepared,
             fast_syncs: 0,
@@ -355,6 +358,8 @@ impl Writer {
         let was_fast = self.env.instant().elapsed_since(began) <= FAST_SYNC;
         self.fast_syncs = if was_fast { self.fast_syncs.saturating_add(1) } else { 0 };
         self.chain = chain;
+        let end = EndMark { segment: self.segment.number, sequence: chain.sequence };
+        end.write(&**self.env.disk(), &self.dir, &mut self.end_mark)?;
 
         let mut stats = self.shared.stats.lock();
         stats.bytes += bytes.len() as u64;

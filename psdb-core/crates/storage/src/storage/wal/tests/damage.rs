@@ -101,9 +101,9 @@ fn every_flipped_bit_of_a_closed_log_is_detected_or_harmless() {
             }
         }
 
-        // Damage may stay unnoticed only in the seal, which is a header and one byte, and in the
-        // unused rest of the earlier segments.
-        assert_eq!(harmless, (25 + unused) * 3, "{detected} detected");
+        // Damage may stay unnoticed only in the seal, which is a header and one byte, in the end
+        // mark, and in the unused rest of the earlier segments.
+        assert_eq!(harmless, (25 + 20 + unused) * 3, "{detected} detected");
     });
 }
 
@@ -128,7 +128,7 @@ fn one_wrong_read_loses_no_batch() {
 }
 
 #[test]
-fn after_an_unclean_stop_only_the_last_batch_is_cut() {
+fn without_an_end_mark_only_the_last_batch_is_cut() {
     run(async {
         let disk = SimDisk::new();
         drop(write_sample(&disk).await);
@@ -178,6 +178,34 @@ fn after_an_unclean_stop_only_the_last_batch_is_cut() {
             let (wal, streams) = open(&disk, SMALL).await.unwrap();
             assert_eq!(streams, expected);
             assert_eq!(wal.stats().torn_bytes as usize, torn);
+        }
+    });
+}
+
+#[test]
+fn a_lost_end_is_reported_although_the_rest_is_a_valid_log() {
+    run(async {
+        let disk = SimDisk::new();
+        drop(write_sample(&disk).await);
+        let intact = files(&disk);
+        let newest = segment_count(&intact);
+        let (name, end) = (file_name(newest), used_bytes(&disk, newest) as usize);
+
+        let mut damaged = vec![intact.clone()];
+        damaged[0].remove(&name);
+        for from in HEADER_BYTES..end {
+            let (mut cut, mut zeroed) = (intact.clone(), intact.clone());
+            cut.get_mut(&name).unwrap().truncate(from);
+            zeroed.get_mut(&name).unwrap()[from..].fill(0);
+            damaged.extend([cut, zeroed].into_iter().filter(|it| *it != intact));
+        }
+        for files in damaged {
+            assert!(check_damaged(&files, &name, end, &Streams::new()).await);
+            let disk = disk_with(&files);
+            let salvaged = Wal::salvage(&disk, dir()).unwrap();
+            assert!(!salvaged.is_complete);
+            Wal::replace(&env_on(&disk), dir(), &salvaged).unwrap();
+            assert_eq!(contents(&disk).await, salvaged.streams);
         }
     });
 }
@@ -237,6 +265,7 @@ fn a_payload_that_looks_like_a_log_is_not_read_as_a_batch() {
         drop(wal);
 
         // The first bytes of the batch with this entry are torn.
+        EndMark::remove(&disk, dir()).unwrap();
         let file = disk.open(&dir().join(file_name(1)), OpenMode::Write).unwrap();
         file.write_at(&[0xff; 30], before).unwrap();
         let streams = contents(&disk).await;

@@ -10,7 +10,7 @@
 //! forget STREAM
 //! segments                    shows the files: their names, the bytes in use, and their sizes
 //! close                       closes the log with a seal
-//! crash                       drops the log without a seal
+//! crash                       drops the log without a seal, and loses its end mark
 //! cut BYTES                   cuts bytes off the end of the last batch
 //! flip SEGMENT OFFSET         inverts a byte; a negative offset counts from the end
 //! remove SEGMENT              removes a segment
@@ -52,7 +52,10 @@ impl Script {
             "segments" => self.show_segments(),
             "open" => self.open().await,
             "close" => self.wal.take().unwrap().close().await.unwrap(),
-            "crash" => self.wal = None,
+            "crash" => {
+                self.wal = None;
+                EndMark::remove(&self.disk, dir()).unwrap();
+            }
             "cut" => {
                 let newest = self.segments().pop().unwrap();
                 let used = used_bytes(&self.disk, newest);

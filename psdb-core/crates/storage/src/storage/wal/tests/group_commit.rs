@@ -31,7 +31,7 @@ fn concurrent_writers_share_syncs() {
         let syncs = disk.stats().syncs - before.syncs;
         let writes = disk.stats().writes - before.writes;
         assert!((10..=22).contains(&syncs), "{syncs} syncs for {} writes", WRITERS * 10);
-        assert_eq!(writes, syncs, "a batch is one write");
+        assert_eq!(writes, 2 * syncs, "a batch is one write, and its end mark another");
         let stats = wal.stats();
         assert_eq!((stats.records, stats.batches), (WRITERS * 10, syncs));
     });

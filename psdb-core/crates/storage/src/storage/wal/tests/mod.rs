@@ -31,6 +31,7 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::batch::{BatchReader, Found};
+use super::end_mark::EndMark;
 use super::segment::{HEADER_BYTES, SegmentHeader, file_name, number_of};
 use super::{Record, RecoveredStream, Wal, WalOptions};
 use crate::env::{Disk, Env, OpenMode, SimDisk};

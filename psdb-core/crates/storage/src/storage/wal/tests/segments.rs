@@ -179,7 +179,8 @@ fn segments_have_their_length_before_they_are_written() {
 
         wal.close().await.unwrap();
         assert_eq!(file_bytes(&disk, 4), used_bytes(&disk, 4));
-        assert!(segment_files(&disk).len() == 4 && disk.list(dir()).unwrap().len() == 4);
+        assert_eq!(segment_files(&disk).len(), 4);
+        assert_eq!(disk.list(dir()).unwrap().len(), 5, "they and the end mark");
         let (wal, streams) = open(&disk, options).await.unwrap();
         assert_eq!(streams[&1].entries.len() as u64, index);
         assert_eq!(file_bytes(&disk, 4), used_bytes(&disk, 4) + first);
