@@ -402,3 +402,39 @@ async fn a_damaged_master_that_has_to_lead_ends_no_worker() {
     disk.set_capacity(None);
     until_repaired(&cluster, &hurt).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_only_replica_writes_its_deleted_directory_again() {
+    for noticed_by in ["status", "checkpoint", "stop"] {
+        for snapshot_after in [5, 1_000] {
+            let raft = RaftConfig { snapshot_after, keep_entries: 1, ..RaftConfig::default() };
+            let builder = three_and_three(10).workers(1).replicas(1).shards(1).raft(raft);
+            let cluster = builder.scrub_pause(NEVER).start().await.expect("starts");
+            let notes = cluster.client().create_database("notes").await.expect("creates");
+            let insert = async |count| {
+                for _ in 0..count {
+                    notes.insert_one(&json!({})).await.expect("inserts");
+                }
+            };
+            insert(20).await;
+            cluster.settle(TIMEOUT).await.expect("settles");
+            let disk = cluster.fail_disk("worker-1").await.expect("exists");
+            let groups = Path::new("/psdb/worker-1/groups");
+            for name in disk.list(groups).expect("lists") {
+                disk.remove(&groups.join(name)).expect("removes");
+            }
+            disk.sync_dir(groups).expect("syncs");
+
+            let later = if noticed_by == "checkpoint" { snapshot_after + 20 } else { 0 };
+            insert(later).await;
+            match noticed_by {
+                "status" => assert!(cluster.client().status().await.expect("answers").is_healthy()),
+                "checkpoint" => until_repaired(&cluster, "worker-1").await,
+                _ => cluster.close().await.expect("stops"),
+            }
+            assert!(disk.exists(&page_file("worker-1")), "{noticed_by}, {snapshot_after}");
+            restart_everything(&cluster).await;
+            assert_eq!(notes.count_all().await.expect("counts").count, 20 + later);
+        }
+    }
+}

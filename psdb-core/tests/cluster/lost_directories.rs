@@ -110,6 +110,27 @@ async fn no_write_is_acknowledged_without_its_files_and_none_is_created_again() 
     }
 }
 
+#[tokio::test]
+async fn page_files_are_written_again_when_their_directory_is_removed() {
+    for (fate, is_asked) in [(Fate::Removed, true), (Fate::Removed, false), (Fate::Emptied, true)] {
+        let place = tempfile::tempdir().unwrap();
+        filled(place.path(), 10).await.0.close().await.unwrap();
+        let cluster = Cluster::open(place.path()).await.unwrap();
+        let notes = cluster.client().database("notes");
+        notes.insert_one(&json!({})).await.unwrap();
+        fate.strike(&place.path().join("groups"));
+
+        if is_asked {
+            let is_healthy = || async { cluster.client().status().await.unwrap().is_healthy() };
+            crate::eventually(&cluster, "health", is_healthy).await;
+            assert!(place.path().join("groups/g1.psdb").exists(), "{fate:?}");
+        }
+        notes.insert_one(&json!({})).await.unwrap();
+        cluster.close().await.unwrap();
+        assert_eq!(stored(place.path()).await, 12, "{fate:?}");
+    }
+}
+
 /// Jobs that clean up, rotate or copy back files named `*.log` do this.
 #[tokio::test]
 async fn no_write_is_acknowledged_when_the_file_of_the_log_has_lost_its_name() {

@@ -75,7 +75,10 @@ impl Parts {
             }
 
             let has_vote = request.members.voter_ids().any(|voter| voter == from);
-            let reached = self.options.env.timeout(time / 2, self.reach(goal)).await;
+            // Without its page file it would not survive a restart. The look begins the repair.
+            let reached =
+                async { !self.applier.look_for_deletion().await && self.reach(goal).await };
+            let reached = self.options.env.timeout(time / 2, reached).await;
             let has_caught_up = reached.unwrap_or(false) || is_planted(PlantedBug::LagInEntries);
             ReplicaCheck { group, has_vote, has_caught_up, unreachable }
         })

@@ -165,13 +165,19 @@ impl Repairer {
         // A node that is restarted often still scrubs, and its replicas do not all begin at once.
         let mut pause = self.repairs.scrub_pause().mul_f64(0.1 + 0.9 * self.env.random_unit());
         loop {
-            let check = async {
+            let scrub = async {
                 self.env.sleep(pause).await;
-                self.restore_deleted_file().await;
-                if self.scrub().await {
+                if !self.applier.look_for_deletion().await && self.scrub().await {
                     self.compare().await;
                     // Not before the scrub: it could replace a page that shows a failing disk.
                     self.include_new_pages().await;
+                }
+            };
+            let check = async {
+                tokio::select! {
+                    biased;
+                    () = self.applier.until_file_is_missed() => self.restore_deleted_file().await,
+                    () = scrub => {}
                 }
             };
             tokio::select! {
@@ -198,19 +204,23 @@ impl Repairer {
     }
 
     /// Writes the page file again if it was deleted. The system keeps its content only until this
-    /// process ends. The only replica of a group may be deleted on purpose, with its directory.
+    /// process ends.
     async fn restore_deleted_file(&self) {
-        if self.others().is_empty() || !self.applier.is_file_deleted().await {
-            return;
-        }
         let place = self.applier.place();
-        let error = StorageError::corrupt(&place.path(), 0, "the file was deleted").into();
-        self.repairs.damaged(place, &error, None);
-        while let Err(obstacle) = self.applier.restore_file().await {
-            self.repairs.damaged(place, &error, Some(&text(obstacle)));
+        while self.applier.look_for_deletion().await {
+            self.report_deletion(None);
+            let Err(obstacle) = self.applier.restore_file().await else {
+                return self.repairs.repaired(place);
+            };
+            self.report_deletion(Some(&text(obstacle)));
             self.env.sleep(LONGEST_RETRY_PAUSE).await;
         }
-        self.repairs.repaired(place);
+    }
+
+    fn report_deletion(&self, obstacle: Option<&str>) {
+        let place = self.applier.place();
+        let error = StorageError::corrupt(&place.path(), 0, "the file was deleted").into();
+        self.repairs.damaged(place, &error, obstacle);
     }
 
     /// Reads the whole page file, slowly. Returns whether it is intact.

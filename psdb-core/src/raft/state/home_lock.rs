@@ -1,8 +1,10 @@
 //! Keeps the directory of a log locked while any work on its page files is under way.
 
+use crate::env::Disk;
 use crate::env::lock::Mutex;
 use crate::env::lock::rank;
 use crate::storage::StorageError;
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -48,6 +50,19 @@ impl HomeLock {
                 // Nothing is ever sent. This returns when the sender is dropped.
                 let _gone = ended.changed().await;
             }
+        }
+    }
+
+    /// Takes the lock again if it was removed, with or without the directory `groups`. This blocks.
+    pub(crate) fn renew(&self, disk: &dyn Disk, groups: &Path) {
+        let Ok(_held) = self.hold() else { return };
+        match disk.renew_lock(&groups.join("lock")) {
+            Ok(None) => {}
+            Ok(Some(lock)) => {
+                let lost = self.0.lock().directory.replace(lock.into());
+                drop(lost);
+            }
+            Err(error) => tracing::debug!(%error, "could not lock the page files again"),
         }
     }
 

@@ -52,6 +52,9 @@ const KEPT_DIGESTS: usize = 8;
 /// Digests of a state, each with its log index.
 pub(crate) type Digests = Vec<(u64, u64)>;
 
+/// The ending of a page file until its first checkpoint ([`ReplicaPlace::part`]).
+pub(crate) const NEW_FILE: &str = "new";
+
 /// Where a group's page file is.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaPlace {
@@ -148,7 +151,7 @@ impl ReplicaState {
         snapshot_file::remove_leftovers(&**disk, &place.dir, place.group)
             .map_err(|error| StorageError::io("remove leftovers in", &place.dir, error))?;
         if !snapshot_file::has_page_file(&**disk, &place.dir, place.group)? {
-            let (trees, draft) = place.draft("new")?;
+            let (trees, draft) = place.draft(NEW_FILE)?;
             return ReplicaState::assemble(kind, place, trees, Some(draft));
         }
 

@@ -160,6 +160,17 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// process, if it is known.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
 
+    /// Takes the lock at `path` again if its file was removed, and creates its directory if that is
+    /// gone too. This needs the lock of the directory above. Returns `None` if nothing was done.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Disk::lock`].
+    #[doc(hidden)]
+    fn renew_lock(&self, _path: &Path) -> io::Result<Option<Box<dyn Send + Sync>>> {
+        Ok(None)
+    }
+
     /// Locks an existing file as [`Disk::lock`] does, but does not change it. A shared lock needs
     /// no right to write.
     ///

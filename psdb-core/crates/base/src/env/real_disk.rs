@@ -19,14 +19,15 @@
 //! Invariants:
 //! 1. No operation runs while the caller holds a lock that must not be held then
 //!    (`lock::before_io`).
-//! 2. In a held directory whose lock file is gone, no call with a path and no sync succeeds.
+//! 2. In a held directory whose lock file is gone, no call with a path and no sync succeeds,
+//!    until [`Disk::renew_lock`].
 //!
 //! **See also:** `system` has the calls of each operating system.
 
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fmt, fs, io};
 
 use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Sharing, Space};
@@ -56,6 +57,8 @@ struct HeldDirectory {
     /// The file in it that was locked last. It stays when the lock is released, because work on
     /// the files may outlast the lock.
     lock_file: Option<NamedFile>,
+    /// Whether the lock was taken again, after its file was removed.
+    is_renewed: AtomicBool,
 }
 
 /// A path, relative to the innermost held directory that contains it.
@@ -81,7 +84,7 @@ impl RealDisk {
     }
 
     fn holding(&self, path: &Path, directory: Arc<Directory>) -> RealDisk {
-        let held = Arc::new(HeldDirectory { path: path.to_owned(), directory, lock_file: None });
+        let held = Arc::new(HeldDirectory::new(path, directory, None));
         RealDisk { counters: self.counters.clone(), held: AssertUnwindSafe(Mutex::new(vec![held])) }
     }
 
@@ -175,12 +178,27 @@ impl Disk for RealDisk {
             Ok(file)
         })?;
 
-        let locked =
-            HeldDirectory { path: parent_of(path).to_owned(), directory, lock_file: named };
+        let locked = HeldDirectory::new(parent_of(path), directory, named);
         let mut held = self.held.lock();
         held.retain(|other| other.path != locked.path);
         held.push(Arc::new(locked));
         Ok(Box::new(lock))
+    }
+
+    fn renew_lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync>>> {
+        let dir = parent_of(path);
+        let held = self.held.lock().iter().find(|held| held.path == dir).cloned();
+        let Some(lost) = held.filter(|held| held.check().is_err()) else { return Ok(None) };
+        // The lock of the outer directory has kept other processes away meanwhile.
+        let outer = self.locate(parent_of(dir))?.held;
+        if outer.is_none_or(|outer| outer.lock_file.is_none())
+            || lost.is_renewed.swap(true, Ordering::SeqCst)
+        {
+            return Ok(None);
+        }
+        self.held.lock().retain(|held| held.path != dir);
+        self.create_dir_all(dir)?;
+        self.lock(path).map(Some)
     }
 
     fn lock_existing(&self, path: &Path, sharing: Sharing) -> io::Result<Box<dyn Send + Sync>> {
@@ -211,8 +229,13 @@ impl Disk for RealDisk {
 }
 
 impl HeldDirectory {
+    fn new(path: &Path, directory: Arc<Directory>, lock_file: Option<NamedFile>) -> HeldDirectory {
+        HeldDirectory { path: path.to_owned(), directory, lock_file, is_renewed: false.into() }
+    }
+
     fn check(&self) -> io::Result<()> {
-        if !self.lock_file.as_ref().is_some_and(|file| self.directory.has_lost(file)) {
+        let is_lost = self.lock_file.as_ref().is_some_and(|file| self.directory.has_lost(file));
+        if !is_lost || self.is_renewed.load(Ordering::SeqCst) {
             return Ok(());
         }
         // Not `NotFound`: callers would conclude that a file is missing, and go on without it.

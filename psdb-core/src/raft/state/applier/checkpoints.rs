@@ -105,13 +105,14 @@ impl Shared {
         };
 
         // Write the pages while entries are applied.
+        let is_deleted = self.look_for_deletion();
         let before = self.numbers.checkpointed.load(Ordering::Relaxed);
         let entries = index_of(frozen.meta.last_log_id).0.saturating_sub(before);
         frozen.checkpoint.write_beside_log(entries)?;
 
         // A new replica's file gets its name only now that it has a durable checkpoint.
         let draft = self.change(|replica| replica.draft.take());
-        if let Some(draft) = draft {
+        if let Some(draft) = draft.filter(|_| !is_deleted) {
             draft.publish()?;
         }
 
@@ -125,7 +126,7 @@ impl Shared {
         });
         self.file_room.claim(unallocated_bytes);
         self.numbers.set_checkpointed(checkpointed?);
-        self.allow_purge(purgeable?)
+        if is_deleted { Ok(()) } else { self.allow_purge(purgeable?) }
     }
 
     /// Gives up the older checkpoint, so that its log frees space for the next one. The caller has
@@ -158,12 +159,12 @@ impl Shared {
         }
 
         self.checkpoint(ReplicaState::freeze)?;
+        if self.look_for_deletion() {
+            let (mut copy, _file) = self.copy("closing")?;
+            let _file_use = self.begin_file_use()?;
+            return copy.publish();
+        }
         if !is_alone {
-            if self.is_file_deleted() {
-                let (mut copy, _file) = self.copy("closing")?;
-                let _file_use = self.begin_file_use()?;
-                copy.publish()?;
-            }
             return Ok(());
         }
         self.checkpoint(ReplicaState::freeze)?;

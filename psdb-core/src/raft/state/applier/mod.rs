@@ -34,6 +34,7 @@
 //! 5. All work on the page file holds the lock of the [`LogHome`](crate::raft::LogHome). After
 //!    [`Applier::close`] there is no such work.
 //! 6. A checkpoint for which the disk has no space is left out. The log keeps its entries.
+//! 7. A checkpoint in a deleted page file lets no entry go.
 //!
 //! **See also:** when checkpoints are taken. The engine counts entries, `start` watches their
 //! bytes, `give_back` needs some on a nearly full disk, and `group` takes one at the end.
@@ -93,6 +94,8 @@ struct Shared {
     snapshots: watch::Sender<LogIndex>,
     /// Notified when a checkpoint is due because of its bytes.
     checkpoint_due: Notify,
+    /// Notified when the page file was found deleted.
+    file_missed: Notify,
     /// Notified when the page file should be compacted.
     compaction_due: Notify,
     kind: MachineKind,
@@ -226,6 +229,7 @@ impl Applier {
             checkpoint_turn: Arc::new(Turn::new(())),
             snapshots: watch::Sender::new(index_of(checkpointed)),
             checkpoint_due: Notify::new(),
+            file_missed: Notify::new(),
             compaction_due: Notify::new(),
             kind,
             place,

@@ -3,10 +3,10 @@
 use super::{Applier, Shared, index_of};
 use crate::raft::engine::SnapshotMeta;
 use crate::raft::engine::snapshot_file::{SnapshotBody, Temporary};
-use crate::raft::state::replica::ReplicaState;
+use crate::raft::state::replica::{NEW_FILE, ReplicaState};
 use crate::raft::state::state_machine::StateError;
 use crate::storage::store::ScrubPosition;
-use crate::storage::{self, StorageError, fits_above_floor};
+use crate::storage::{self, StorageError, Wal, fits_above_floor};
 
 impl Applier {
     /// Takes one step of a scrub on the last checkpoint; see [`storage::Snapshot::scrub`].
@@ -31,14 +31,22 @@ impl Applier {
     }
 
     /// Returns whether the page file was deleted while this replica has it open.
-    pub(crate) async fn is_file_deleted(&self) -> bool {
+    pub(crate) async fn look_for_deletion(&self) -> bool {
         let shared = self.0.clone();
-        self.0.place.env.blocking(move || shared.is_file_deleted()).await
+        self.0.place.env.blocking(move || shared.look_for_deletion()).await
+    }
+
+    /// Waits until some look has found the page file deleted.
+    pub(crate) async fn until_file_is_missed(&self) {
+        self.0.file_missed.notified().await;
     }
 
     /// Writes a deleted page file again, from the one that is still open.
     pub(crate) async fn restore_file(&self) -> Result<(), StateError> {
         let _hold = self.hold_log();
+        if self.last_checkpoint().is_none() {
+            self.checkpoint_again(1).await?;
+        }
         let shared = self.0.clone();
         let (copy, _file) = self.0.place.env.blocking(move || shared.copy("restoring")).await?;
         self.replace(copy).await
@@ -68,9 +76,20 @@ impl Applier {
 }
 
 impl Shared {
-    pub(super) fn is_file_deleted(&self) -> bool {
-        let had_name = self.last_checkpoint.lock().is_some();
-        had_name && !self.place.env.disk().exists(&self.place.path())
+    /// Returns whether the page file was deleted, and then wakes its repair. If the log is gone
+    /// too, the node is being deleted on purpose, and nothing may be written again.
+    pub(super) fn look_for_deletion(&self) -> bool {
+        let (disk, place) = (self.place.env.disk(), &self.place);
+        if !Wal::exists(&**disk, &place.dir.with_file_name("wal")).unwrap_or(false) {
+            return false;
+        }
+        self.home_lock.renew(&**disk, &place.dir);
+        // In this order, the renaming of a new file does not look like a deletion.
+        let is_deleted = !disk.exists(&place.part(NEW_FILE)) && !disk.exists(&place.path());
+        if is_deleted {
+            self.file_missed.notify_one();
+        }
+        is_deleted
     }
 
     /// Copies the last checkpoint into a new page file, which is removed unless it gets its name.
