@@ -93,7 +93,8 @@ Its last change is of {time}. It knows:
   databases  {databases}
   workers    {workers}
   users      {users} ({required})
-Documents, indexes and the places of replicas are kept. Later changes of these may be lost:
+Documents, indexes and the places of replicas are as the workers have them. Later changes of these
+may be lost:
   - users, passwords, permissions and tokens: those that were revoked are valid again
   - 'user require on': if users are NOT required above, requests without a user are served
   - locks: a holder may lose its lock; new fencing tokens are higher than all earlier ones
@@ -164,7 +165,8 @@ They are given up permanently. Later writes than these may be lost:",
         );
     }
     println!(
-        "Indexes, constraints and users are kept. Also:
+        "Indexes, constraints and users are as the masters know them. Also:
+  - a constraint that may not hold on these replicas is not ready: repeat the command that set it
   - a transaction with a shard that is not listed above may be partly there, without a report
   - the feeds of these shards begin again: readers get FEED_GAP, and nothing earlier can be undone
 If a lost worker can be started again, do that instead: it loses nothing."

@@ -97,6 +97,21 @@ impl Metadata {
         Ok(Response::Database(self.put(record)))
     }
 
+    /// Makes a unique index or a rule pending again, as the attempt with this number. That ends an
+    /// attempt to replace the rule.
+    pub(super) fn make_pending(&mut self, id: DatabaseId, name: &IndexName, attempt: u64) {
+        let Ok(mut record) = self.living(id) else { return };
+        let all = &mut record.info.indexes;
+        let Some(known) = all.iter().find(|it| it.name == *name) else { return };
+        let pending = known.to_pending(attempt, known.is_unique());
+        all.retain(|it| it.name == *name || it.name != pending.name);
+        for known in all.iter_mut().filter(|it| it.name == *name) {
+            known.clone_from(&pending);
+        }
+        record.index_news = record.index_news.changed();
+        self.put(record);
+    }
+
     pub(super) fn indexes_told(&mut self, id: DatabaseId, version: u64) -> Result<Response> {
         let mut record = self.living(id)?;
         if version > record.index_news.version {

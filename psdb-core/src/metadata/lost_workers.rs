@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{DatabaseRecord, Metadata, Registration, Response, WorkerRecord, not_yet};
 use crate::protocol::{DatabaseState, Grant, KnownDatabase, WorkerStatus};
 use crate::sharding::Placement;
-use crate::types::{DatabaseId, Epoch, Error, NodeId, Result, ShardId, Timestamp};
+use crate::types::{DatabaseId, Epoch, Error, IndexName, NodeId, Result, ShardId, Timestamp};
 
 /// The shards that continue from one worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub struct Survival {
     pub(crate) lost: BTreeSet<NodeId>,
     /// The birth of the worker's replica of each shard.
     pub(crate) births: BTreeMap<ShardId, Epoch>,
+    /// The constraints that may not hold on these replicas.
+    pub(crate) in_doubt: Vec<(DatabaseId, IndexName)>,
 }
 
 impl Metadata {
@@ -72,7 +74,7 @@ impl Metadata {
     }
 
     pub(super) fn recover_shards(&mut self, time: Timestamp, found: Survival) -> Result<Response> {
-        let Survival { epoch, worker, lost, births } = found;
+        let Survival { epoch, worker, lost, births, in_doubt } = found;
         if epoch != self.map.epoch {
             return Err(not_yet("the recovery".into(), "the map has just changed"));
         }
@@ -99,6 +101,9 @@ impl Metadata {
             }
         }
         self.lost_workers.extend(lost);
+        for (database, constraint) in &in_doubt {
+            self.make_pending(*database, constraint, epoch.0);
+        }
 
         // The survivor sets the definitions itself, but a prepared transaction may be in the way.
         let shards: Vec<ShardId> = births.into_keys().collect();

@@ -86,6 +86,7 @@ pub use shard::{
     WriteReceipt, Written,
 };
 pub use shard_recovery::{Grant, KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
+pub(crate) use shard_recovery::{KnownDefinitions, SurvivingContent};
 pub use survey::{Recovery, ShardSurvey, WorkerSurvey};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use token_floor::TokenMark;

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DatabaseInfo, Heartbeat};
+use super::{DatabaseInfo, Heartbeat, IndexDefinition};
+use crate::codec::{digest, frame};
 use crate::types::{DatabaseId, Epoch, LogIndex, NodeId, ShardId};
 
 /// The content of [`super::MasterRequest::RecoverShards`].
@@ -29,6 +30,38 @@ pub struct SurvivingReplica {
     pub(crate) voters: Vec<BTreeSet<NodeId>>,
     /// Its last entry.
     pub(crate) last: LogIndex,
+    pub(crate) content: SurvivingContent,
+}
+
+/// What a stopped replica has of the constraints of its databases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SurvivingContent {
+    pub(crate) definitions: BTreeMap<DatabaseId, KnownDefinitions>,
+    /// Whether it may lack its part of a transaction that other replicas of its worker have.
+    pub(crate) may_lack_parts: bool,
+}
+
+/// The definitions of a database on one replica, in few bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownDefinitions {
+    pub(crate) version: u64,
+    /// The hash of each constraint.
+    constraints: Vec<u64>,
+}
+
+impl KnownDefinitions {
+    pub(crate) fn of(version: u64, definitions: &[IndexDefinition]) -> KnownDefinitions {
+        let constraints = definitions.iter().filter(|it| it.is_constraint());
+        KnownDefinitions { version, constraints: constraints.map(hash_of).collect() }
+    }
+
+    pub(crate) fn has(&self, constraint: &IndexDefinition) -> bool {
+        self.constraints.contains(&hash_of(constraint))
+    }
+}
+
+fn hash_of(definition: &IndexDefinition) -> u64 {
+    digest::hash(&frame::encode(definition))
 }
 
 /// The decision of the masters on a [`ShardRecovery`].

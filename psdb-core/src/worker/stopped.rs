@@ -5,12 +5,14 @@
 //!
 //! **See also:** `survivor`, which does that.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::survivor::SurvivorNote;
 use crate::env::Env;
+use crate::protocol::SurvivingContent;
 use crate::raft::{Offline, begins_after};
-use crate::shard::{Comparison, LogTail, PartialTransaction};
+use crate::shard::{Comparison, KnownConstraints, LogTail, PartialTransaction};
 use crate::sorted::SortedMap;
 use crate::storage::{Identity, RecoveredStream, check_not_discarded, write_note};
 use crate::types::{Address, Error, GroupId, Result, ShardId, Timestamp};
@@ -23,6 +25,7 @@ pub struct StoppedWorker {
     name: String,
     replicas: Vec<(ShardId, Result<StoppedReplica>)>,
     transactions: Comparison,
+    constraints: SortedMap<ShardId, KnownConstraints>,
 }
 
 /// A replica in the directory of a [`StoppedWorker`].
@@ -54,11 +57,13 @@ impl StoppedWorker {
         check_not_discarded(offline.env(), path)?;
 
         let (mut replicas, mut tails) = (Vec::new(), SortedMap::new());
+        let mut constraints = SortedMap::new();
         for (group, log) in offline.log()?.1 {
             let shard = group.shard().ok_or_else(no_worker)?;
             let Some(read) = read_replica(&offline, group, &log).transpose() else { continue };
-            let keep_tail = |(replica, tail)| {
+            let keep_tail = |(replica, tail, known)| {
                 tails.insert(shard, tail);
+                constraints.insert(shard, known);
                 replica
             };
             replicas.push((shard, read.map(keep_tail)));
@@ -67,7 +72,14 @@ impl StoppedWorker {
             return Err(no_worker());
         }
         let transactions = LogTail::compare(&tails);
-        Ok(StoppedWorker { offline, path: path.to_owned(), name, replicas, transactions })
+        Ok(StoppedWorker {
+            offline,
+            path: path.to_owned(),
+            name,
+            replicas,
+            transactions,
+            constraints,
+        })
     }
 
     /// The worker's name.
@@ -112,8 +124,14 @@ impl StoppedWorker {
     /// As [`StoppedWorker::check_lost`]; [`Error::Storage`].
     pub fn recover(self, lost: Vec<String>) -> Result<()> {
         self.check_lost(&lost)?;
-        let Comparison { settlements, partial, .. } = self.transactions;
-        let note = SurvivorNote { lost, settlements, partial };
+        let Comparison { settlements, partial, unchecked } = self.transactions;
+        let mut contents = BTreeMap::new();
+        for (shard, KnownConstraints(definitions)) in self.constraints {
+            let may_lack_parts = unchecked.contains(&shard)
+                || partial.iter().any(|transaction| transaction.missing_on.contains(&shard));
+            contents.insert(shard, SurvivingContent { definitions, may_lack_parts });
+        }
+        let note = SurvivorNote { lost, settlements, partial, contents };
         write_note(self.offline.env(), &self.path, SurvivorNote::FILE_NAME, &note)
     }
 }
@@ -123,12 +141,20 @@ fn read_replica(
     offline: &Offline,
     group: GroupId,
     log: &RecoveredStream,
-) -> Result<Option<(StoppedReplica, LogTail)>> {
+) -> Result<Option<(StoppedReplica, LogTail, KnownConstraints)>> {
     let Some(end) = offline.log_end(group, log)? else { return Ok(None) };
     let committed = (end.committed, end.complete_until);
-    let tail = LogTail::new(offline.checkpoint(group)?.as_ref(), begins_after(log), committed);
+    let checkpoint = offline.checkpoint(group)?;
+    let tail = LogTail::new(checkpoint.as_ref(), begins_after(log), committed);
     let mut tail = tail.map_err(|error| error.to_public())?;
-    Offline::visit_commands(log, &mut |at, command| tail.add(at, command));
+    let mut known =
+        KnownConstraints::new(checkpoint.as_ref()).map_err(|error| error.to_public())?;
+    Offline::visit_commands(log, &mut |at, command| {
+        if at.0 <= end.committed {
+            known.add(&command);
+        }
+        tail.add(at, command);
+    });
     let members = end.members.into_values().collect();
-    Ok(Some((StoppedReplica { complete_until: end.complete_until, members }, tail)))
+    Ok(Some((StoppedReplica { complete_until: end.complete_until, members }, tail, known)))
 }

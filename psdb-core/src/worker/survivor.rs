@@ -15,13 +15,15 @@
 //!
 //! **See also:** `master::recovery::shards`, `raft::home::survivor`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::Core;
 use crate::protocol::{
-    Grant, MasterRequest, MasterResponse, RecoveryDecision, ShardRecovery, SurvivingReplica,
+    Grant, MasterRequest, MasterResponse, RecoveryDecision, ShardRecovery, SurvivingContent,
+    SurvivingReplica,
 };
 use crate::raft::LogEnd;
 use crate::shard::{Command, PartialTransaction, Settlement};
@@ -40,6 +42,7 @@ pub(super) struct SurvivorNote {
     pub(super) lost: Vec<String>,
     pub(super) settlements: Vec<Settlement>,
     pub(super) partial: Vec<PartialTransaction>,
+    pub(super) contents: BTreeMap<ShardId, SurvivingContent>,
 }
 
 impl SurvivorNote {
@@ -112,7 +115,9 @@ impl Survivor {
         (masters, addresses): (&LeaderCaller, &[Address]),
     ) -> Result<RecoveryDecision> {
         let replicas = self.replicas.iter().map(|(shard, (id, end))| {
-            (*shard, SurvivingReplica { id: *id, voters: end.voters.clone(), last: end.index() })
+            let (voters, last) = (end.voters.clone(), end.index());
+            let content = self.note.contents.get(shard).cloned().unwrap_or_default();
+            (*shard, SurvivingReplica { id: *id, voters, last, content })
         });
         let (worker, lost) = (core.heartbeat(), self.note.lost.clone());
         let request = ShardRecovery { worker, lost, replicas: replicas.gather() };

@@ -116,6 +116,39 @@ async fn a_survivor_gets_the_definitions_that_it_has_missed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn constraints_that_a_survivor_has_missed_are_not_ready_until_they_are_checked() {
+    const RULE: &str = "lambda d: 'bad' not in d";
+    let cluster = with_notes(87).await;
+    let people = cluster.client().create_database("people").shards(4).unique("nick").await;
+    let people = people.expect("creates");
+    people.set_rule("old", "lambda d: 'mail' in d").await.expect("sets");
+    people.insert_one(&json!({"mail": "a"})).await.expect("inserts");
+    people.insert_one(&json!({"_id": "bad", "mail": "b", "bad": 1})).await.expect("inserts");
+    with_problems(&cluster, &[]).await;
+    crash(&cluster, &["worker-1"]).await;
+
+    people.delete_one(&"bad".into()).await.expect("deletes");
+    people.set_rule("new", RULE).await.expect("sets");
+    people.create_index("mail").unique().await.expect("creates");
+    crash(&cluster, &LOST).await;
+    continue_from(&cluster, "worker-1", &LOST).await;
+    let client = with_problems(&cluster, &[ProblemKind::TooFewReplicas]).await;
+    let people = client.database("people");
+
+    let found = people.constraints().await.expect("answers");
+    let unique: Vec<_> = found.unique.iter().map(|it| (it.name.as_str(), it.is_ready)).collect();
+    let rules: Vec<_> = found.rules.iter().map(|it| (it.name.as_str(), it.is_ready)).collect();
+    assert_eq!(unique, [("nick", true), ("mail", false)]);
+    assert_eq!(rules, [("old", true), ("new", false)]);
+    assert_eq!(client.status().await.expect("answers").warnings.len(), 2);
+
+    people.create_index("mail").unique().await.expect("claims the old values");
+    people.insert_one(&json!({"mail": "a"})).await.expect_err("it is unique");
+    let refused = people.set_rule("new", RULE).await;
+    assert!(matches!(refused, Err(Error::Violators { count: 1, .. })), "{refused:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn lost_workers_that_come_back_end() {
     for were_only_cut_off in [false, true] {
         let cluster = with_notes(82).await;

@@ -267,7 +267,9 @@ fn ready_index<'r>(route: &'r Route, name: &str) -> Result<&'r UniqueKey> {
         Some(index) if index.is_ready => Ok(index),
         Some(_) => Err(Error::NotReady {
             what: format!("a lookup by the unique index '{name}'"),
-            reason: "it is still being created; if that was interrupted, create it again".into(),
+            reason: "it is still being created; if that was interrupted, or its shards were \
+                     recovered, create it again"
+                .into(),
         }),
         None if is_ordinary() => {
             Err(Error::InvalidRequest { reason: format!("index '{name}' is not unique") })

@@ -20,6 +20,7 @@
 //! **See also:** `shards`, `worker::recovery_fence`, `raft::home::survivor`,
 //! `metadata::resumption`.
 
+mod constraints;
 mod placements;
 mod shards;
 
@@ -224,7 +225,7 @@ impl Core {
                 let is_replaced =
                     core.is_replaced_by(answer.follows.generation, &answer.heartbeat.name);
                 if !is_replaced {
-                    core.ask_node(at, &announcement).await;
+                    core.ask_node(at, announcement).await;
                 }
             };
             join_all(silent.iter().map(call)).await;

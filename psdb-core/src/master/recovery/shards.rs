@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::constraints;
 use super::placements::{Answers, birth_of};
 use crate::master::Core;
 use crate::master::service::{Answer, registration};
@@ -106,7 +107,9 @@ impl Core {
             // A misspelt name must not keep a later worker out. An outdated map may lack a name.
             let is_known = |it: &NodeId| facts.is_map_outdated() || metadata.worker(*it).is_some();
             let lost = lost.iter().copied().filter(is_known).gather();
-            let survival = Survival { epoch, worker, lost, births };
+            let in_doubt =
+                constraints::in_doubt(&metadata, request, &births, facts.is_map_outdated());
+            let survival = Survival { epoch, worker, lost, births, in_doubt };
             self.propose(&Command::RecoverShards(Box::new(survival)), timeout).await?;
             let (worker, lost) = (&request.worker.name, request.lost.join(", "));
             tracing::warn!(%worker, %lost, "shards continue from one worker; add workers now");
