@@ -147,7 +147,12 @@ impl Report {
 
     /// Rewrites a damaged log, and reports what that has lost.
     fn mend_log(&mut self, offline: &Offline, directory: &Path) {
-        let (text, list) = match offline.mend_log(&after_lost_log()) {
+        // Masters that know no shards would found a new cluster, which refuses this directory.
+        let can_continue = |group, log: &RecoveredStream| {
+            let metadata = || offline.salvage::<Metadata>(group, log).ok()?.state.ok();
+            group != GroupId::METADATA || metadata().is_some_and(|it| !it.map().shards.is_empty())
+        };
+        let (text, list) = match offline.mend_log(&after_lost_log(), &can_continue) {
             Ok(lost) if lost.is_empty() => ("the log was rewritten".into(), &mut self.repaired),
             Ok(lost) => {
                 let files: Vec<_> = lost.iter().map(|group| format!("g{}.psdb", group.0)).collect();
@@ -158,7 +163,13 @@ impl Report {
                 );
                 (text, &mut self.repaired)
             }
-            Err(error) => (format!("the log cannot be repaired: {error}"), &mut self.unrepaired),
+            Err(error) => {
+                // The last line names the first damage, and must not advise this command again.
+                if let Error::Corrupt { path, offset, reason } = &error {
+                    self.damages.insert(0, Damage::new(path, *offset, reason.clone()));
+                }
+                (format!("the log cannot be repaired: {error}"), &mut self.unrepaired)
+            }
         };
         let line = format!("{}: {text}", directory.join("wal").display());
         list.push(Json::text(&*line));

@@ -70,7 +70,7 @@ pub(crate) fn loss_in(
         None => return None,
     };
     let reason = format!(
-        "{what}; a running node copies that from another replica. Without one, {}",
+        "{what}; a running node copies that from another replica. If it is the only one, {}",
         cure(dir)
     );
     Some(Error::Corrupt { path: dir.join("wal").display().to_string(), offset: 0, reason })
@@ -90,6 +90,8 @@ pub(crate) struct Salvage {
     pub(crate) alone: Vec<(GroupId, RaftState)>,
     /// Whether some group is known to have other members.
     pub(crate) has_peers: bool,
+    /// Whether some group has lost the entries that name its members.
+    pub(crate) has_unknown: bool,
 }
 
 impl Salvage {
@@ -103,7 +105,7 @@ impl Salvage {
             }
         }
 
-        let (mut alone, mut has_peers) = (Vec::new(), false);
+        let (mut alone, mut has_peers, mut has_unknown) = (Vec::new(), false, false);
         for (stream, held) in &mut log.streams {
             if let Some(before) = log.before.get(stream) {
                 take_unchanged(held, before);
@@ -112,13 +114,14 @@ impl Salvage {
             let state = raft_state_in(disk, &groups, GroupId(*stream), cache).unwrap_or_default();
             let members = last_members(&state, held).nodes().count();
             has_peers |= members > 1;
+            has_unknown |= members == 0 && damaged_entries(held).next().is_some();
             if members == 1 {
                 alone.push((GroupId(*stream), state));
             } else if !log.is_complete {
                 held.slots.insert(VOTE_SLOT, Bytes::new());
             }
         }
-        Ok(Salvage { log, alone, has_peers })
+        Ok(Salvage { log, alone, has_peers, has_unknown })
     }
 
     /// Replaces the damaged log. This blocks.

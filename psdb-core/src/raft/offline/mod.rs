@@ -209,25 +209,39 @@ impl Offline {
     /// that no checkpoint covers. Other groups get them from their peers when the node runs.
     ///
     /// Returns the groups that may have lost writes. If there are any, each command of `first`
-    /// becomes the next entry of its group.
+    /// becomes the next entry of its group. `can_continue` says whether what is left of the log of
+    /// such a group is enough.
     ///
     /// # Errors
     ///
-    /// [`Error::Storage`]; [`Error::Corrupt`] when no group can be read.
+    /// [`Error::Storage`]; [`Error::Corrupt`] when too little can be read. Then nothing is changed.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn mend_log(&self, first: &BTreeMap<GroupId, Bytes>) -> Result<Vec<GroupId>> {
+    pub fn mend_log(
+        &self,
+        first: &BTreeMap<GroupId, Bytes>,
+        can_continue: &dyn Fn(GroupId, &RecoveredStream) -> bool,
+    ) -> Result<Vec<GroupId>> {
         let mut salvage = Salvage::read(&self.env, &self.dir, &self.cache)?;
         let is_complete = salvage.log.is_complete;
-        if !is_complete && salvage.alone.is_empty() && !salvage.has_peers {
-            let path = self.dir.join("wal").display().to_string();
-            let reason = "neither the log nor a page file has a replica".to_owned();
-            return Err(Error::Corrupt { path, offset: 0, reason });
+        let too_early = || Error::Corrupt {
+            path: self.dir.join("wal").display().to_string(),
+            offset: 0,
+            reason: "its beginning is lost, and no checkpoint has that; restore a backup, or save \
+                     what can be read with `psdb export --offline`"
+                .into(),
+        };
+        let has_unknown = salvage.has_unknown || !is_complete && salvage.alone.is_empty();
+        if has_unknown && !salvage.has_peers {
+            return Err(too_early());
         }
 
         let mut shortened = Vec::new();
         for (group, state) in &salvage.alone {
             let Some(log) = salvage.log.streams.get_mut(&group.0) else { continue };
             if cut_at_damage(log, state) || !is_complete {
+                if state.applied.is_none() && !can_continue(*group, log) {
+                    return Err(too_early());
+                }
                 shortened.push(*group);
             }
         }

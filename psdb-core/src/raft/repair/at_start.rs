@@ -143,7 +143,11 @@ async fn goal(
         return Ok((floor.max(LogIndex(needed.unwrap_or(0))), None));
     }
     if let Some((silent, _)) = answers.iter().find(|(_, status)| status.is_none()) {
-        return Err(format!("it needs all other replicas, and {} does not run", others[silent]));
+        return Err(format!(
+            "it needs all other replicas, and the one at {} is stopped or damaged. If it cannot \
+             come back, see 'A damaged log' in docs/recovery.md",
+            others[silent]
+        ));
     }
     let (leader, last) = leader.ok_or("it waits until the other replicas have a leader")?;
     Ok((floor.max(LogIndex(last)), Some(Vote::new(term, leader))))
