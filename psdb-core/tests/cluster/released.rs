@@ -10,7 +10,8 @@
 //! killed with commits of the client and of the leader in its log. Its `transactions/` was killed
 //! during its 21st commit on four shards, and `backup/` has the same constraints. Its `feed/` has
 //! a transaction in its checkpoint and one in its log, and `feed.token` is from before both.
-//! `level-5/` has a database that was killed after writes with idempotency keys.
+//! `level-5/` has a database that was killed after writes with idempotency keys, and a cluster that
+//! has lost two workers, before and after its recovery.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -36,10 +37,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use psdb_core::client::{NamedRequest, Retention};
+use psdb_core::client::{NamedRequest, Problem, Retention};
 use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
-use psdb_core::protocol::IndexState;
+use psdb_core::protocol::{IndexState, ProblemKind};
 use psdb_core::raft::Offline;
 use psdb_core::shard::Shard;
 use psdb_core::{Cluster, DocumentId, Error, GroupId, Timestamp};
@@ -335,5 +336,36 @@ async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
     assert_eq!(cluster.client().database("later").count_all().await?.count, 1);
     cluster.close().await?;
     check_files(&directory);
+    Ok(())
+}
+
+/// In `noted/`, `recover --lost` has run at `w1`, which had missed the unique index `mail`. In
+/// `recovered/` it has continued and got one more document, and `m3` has noted a lost vote.
+#[tokio::test(start_paused = true)]
+async fn a_recovery_of_level_5_continues() -> Result<(), Error> {
+    const WRITTEN: Timestamp = Timestamp(1_798_639_358_375);
+    let place = unpack("level-5/recovery.tar.xz");
+    for (hours, name, documents) in [(1, "noted", 8), (2, "recovered", 9)] {
+        let directory = place.path().join(name);
+        let begin = Timestamp(WRITTEN.0 + hours * 3_600_000);
+        let nodes = Nodes::start(&directory, begin).await;
+        let people = nodes.client().database("people");
+        assert_eq!(people.count_all().await?.count, documents);
+        let unique = people.constraints().await?.unique;
+        let unique: Vec<_> = unique.iter().map(|it| (it.name.as_str(), it.is_ready)).collect();
+        assert_eq!(unique, [("nick", true), ("mail", false)]);
+        people.insert_one(&json!({"nick": "n1"})).await.expect_err("it is unique");
+
+        let mut kinds = Vec::new();
+        for _ in 0..60 {
+            tokio::time::advance(Duration::from_millis(100)).await;
+            kinds = nodes.client().status().await?.problems.iter().map(Problem::kind).collect();
+        }
+        assert_eq!(kinds, [ProblemKind::TooFewReplicas], "{name}");
+        nodes.stop().await;
+        for node in ["m1", "m2", "m3", "w1"] {
+            check_files(&directory.join(node));
+        }
+    }
     Ok(())
 }

@@ -40,7 +40,7 @@ struct Running {
 }
 
 impl Nodes {
-    /// Starts all nodes at `time`.
+    /// Starts all nodes that have a directory, at `time`.
     pub(crate) async fn start(cluster: &Path, time: Timestamp) -> Nodes {
         random::seed_thread(1);
         let env = Env::simulated(1, SimDisk::volatile());
@@ -51,7 +51,9 @@ impl Nodes {
         let mut nodes = Nodes { env, network, running: Vec::new() };
 
         for (name, address) in MASTERS.into_iter().chain(WORKERS) {
-            nodes.start_one(cluster, name, Address::from(address)).await;
+            if cluster.join(name).exists() {
+                nodes.start_one(cluster, name, Address::from(address)).await;
+            }
         }
         nodes
     }
