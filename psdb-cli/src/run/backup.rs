@@ -18,6 +18,7 @@ use crate::command::{Backup, Prune, Verify};
 use crate::failure::Failure;
 use crate::output::simple::{counted, plural};
 use crate::output::{Json, Output};
+use crate::termination::GracefulStop;
 
 /// What all answers about a partial backup end with.
 const PARTIAL: &str =
@@ -231,7 +232,12 @@ pub(crate) async fn verify(output: &mut Output, trial: &Verify) -> Done {
     if let Some(scratch) = &scratch {
         verification = verification.restore_in(scratch);
     }
-    let verified = show(output, "restored", progress, verification.into_future()).await;
+    // A signal ends the process only when the trial's directory is deleted.
+    let stop = GracefulStop::begin();
+    let verified = tokio::select! {
+        verified = show(output, "restored", progress, verification.into_future()) => verified,
+        () = stop.asked() => Err(Failure::Interrupted),
+    };
     if let Some(scratch) = &scratch {
         let deleted = fs::remove_dir_all(scratch);
         deleted.map_err(|error| Failure::file("delete", &scratch.display().to_string(), error))?;

@@ -12,6 +12,8 @@ use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{Error, Result, ShardId};
 
 const LOCK: &str = "lock";
+/// Has the number of the last backup that has written no documents, as text.
+const LAST_EMPTY: &str = "backup-last-empty.psdb";
 const UNFINISHED: &str = ".part";
 /// A file with fewer unused bytes than this is always used again.
 const TOLERATED_UNUSED_BYTES: u64 = 1 << 20;
@@ -123,6 +125,12 @@ impl BackupDirectory {
         let path = self.path.join(manifest_name(self.number));
         let unfinished = path.with_extension(UNFINISHED.trim_start_matches('.'));
         let write = || {
+            // Otherwise nothing would show that this manifest is lost.
+            if self.number > 1 && last_with_documents(&*self.disk, &self.path) < Some(self.number) {
+                let file = self.disk.open(&self.path.join(LAST_EMPTY), OpenMode::Create)?;
+                file.write_at(format!("{:020}", self.number).as_bytes(), 0)?;
+                file.sync()?;
+            }
             let file = self.disk.open(&unfinished, OpenMode::Create)?;
             file.write_at(&backup.encode(), 0)?;
             file.sync()?;
@@ -212,16 +220,26 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<
     }
 }
 
-/// The last backup that has written documents, if it is later than the one that was `found`,
-/// and no number was `wanted`.
+/// The last backup that has left a file, if it is later than the one that was `found`, and no
+/// number was `wanted`.
 pub(crate) fn skipped(
     disk: &dyn Disk,
     path: &Path,
     wanted: Option<u64>,
     found: u64,
 ) -> Option<u64> {
-    let begun = disk.list(path).ok()?.iter().filter_map(|name| Some(documents_of(name)?.0)).max();
+    let begun = last_with_documents(disk, path).max(last_empty(disk, path));
     begun.filter(|begun| wanted.is_none() && *begun > found)
+}
+
+fn last_with_documents(disk: &dyn Disk, path: &Path) -> Option<u64> {
+    disk.list(path).ok()?.iter().filter_map(|name| Some(documents_of(name)?.0)).max()
+}
+
+fn last_empty(disk: &dyn Disk, path: &Path) -> Option<u64> {
+    let mut digits = [0; 20];
+    disk.open(&path.join(LAST_EMPTY), OpenMode::Read).ok()?.read_exact_at(&mut digits, 0).ok()?;
+    str::from_utf8(&digits).ok()?.parse().ok()
 }
 
 /// The file that has a block.

@@ -121,6 +121,18 @@ async fn a_restore_says_that_the_newest_manifest_is_lost() {
     assert_eq!(verify().number(1).await.expect("it is sound").skipped_backup, None);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_lost_manifest_is_noticed_although_its_backup_has_written_no_documents() {
+    let (cluster, disk) = (small().await, SimDisk::new());
+    backup(&cluster, &disk).await.expect("saves");
+    cluster.client().clear_database("notes").await.expect("clears");
+    backup(&cluster, &disk).await.expect("saves");
+    disk.remove(&Path::new(DIRECTORY).join("backup-000002.psdb")).expect("removes");
+
+    let restored = restore(&Cluster::memory().await.expect("opens"), &disk).await;
+    assert_eq!(restored.expect("restores").skipped_backup, Some(2));
+}
+
 /// A backup that is written while clients write can be restored into clusters of other sizes, and
 /// into an embedded database. All have the same documents, indexes and settings.
 #[tokio::test(start_paused = true)]

@@ -159,7 +159,7 @@ impl Restore {
     }
 
     /// Spreads each database over this many shards, instead of as many as it had. A restore that
-    /// is continued keeps the shards of the databases that it has created.
+    /// is continued refuses another number for the databases that it has created.
     pub fn shards(mut self, shards: u32) -> Restore {
         self.shards = Some(shards);
         self
@@ -225,6 +225,8 @@ impl Restore {
         if let Err(error) = self.fill(manifest, &databases, &mut unfinished, &mut created).await {
             return Err(unfinished.failure(error, &created).await);
         }
+        // An earlier call may have chosen their shards.
+        let restored = self.client.databases_named(&names).await?;
         let (added, left_out) = saved_users::add(&self.client, &users).await?;
         let requires_users = is_whole && left_out.is_none() && unfinished.note.requires_users;
         unfinished.end().await?;
@@ -236,10 +238,10 @@ impl Restore {
             database.indexes.iter().filter_map(|it| it.pending_in(&database.name))
         });
         let default_shards = default_shards(existing);
-        let fewer =
-            databases.iter().filter(|it| self.shards.is_none() && it.shards < default_shards);
+        let fewer = restored.into_iter().map(|it| (it.name, it.shards.len() as u32));
+        let fewer = fewer.filter(|(_, shards)| self.shards.is_none() && *shards < default_shards);
         Ok(RestoreSummary {
-            with_fewer_shards: fewer.map(|it| (it.name.clone(), it.shards)).collect(),
+            with_fewer_shards: fewer.collect(),
             default_shards,
             skipped_backup,
             number: manifest.number,
@@ -363,6 +365,14 @@ impl Restore {
             match &found {
                 Some(unfinished) if unfinished.owns(&existing).await? => {}
                 _ => return Err(Error::DatabaseExists { name: existing.name }),
+            }
+            let (name, shards) = (&existing.name, existing.shards.len());
+            if self.shards.is_some_and(|wanted| wanted as usize != shards) {
+                let reason = format!(
+                    "the interrupted restore has created '{name}' with shards={shards}; continue \
+                     with that number, or abandon the restore first"
+                );
+                return Err(Error::InvalidRequest { reason });
             }
         }
         Ok(found)

@@ -67,7 +67,7 @@ impl TemporaryDirectory {
     pub fn create(env: &Env) -> Result<TemporaryDirectory> {
         let path = std::env::temp_dir().join(format!("psdb-trial-{:016x}", env.random_u64()));
         let created = RealDisk::new().create_dir_all(&path);
-        let reason = |error| format!("could not create {}: {error}", path.display());
+        let reason = |error| format!("could not create {} (see TMPDIR): {error}", path.display());
         created.map_err(|error| Error::Storage { reason: reason(error) })?;
         Ok(TemporaryDirectory(path))
     }
