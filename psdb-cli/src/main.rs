@@ -223,14 +223,17 @@ async fn connect(
         let Work::Command(command, _) = work else { return opened };
         let Command::Status { wait: Some(limit), .. } = &mut **command else { return opened };
         let left = limit.saturating_sub(begun.elapsed());
-        let is_down =
-            matches!(&opened, Err(Failure::Database { error, .. }) if error.is_unavailable());
-        if !is_down || left.is_zero() {
-            *limit = left;
-            return opened;
-        }
+        let error = match &opened {
+            Err(Failure::Database { error, .. }) if error.is_unavailable() && !left.is_zero() => {
+                error
+            }
+            _ => {
+                *limit = left;
+                return opened;
+            }
+        };
         if std::mem::take(&mut is_first) {
-            output.note("waiting: no master can be reached");
+            output.note(&format!("waiting: {error}"));
         }
         tokio::time::sleep(run::WAIT_INTERVAL).await;
     }

@@ -53,7 +53,7 @@ pub fn main() -> ExitCode {
     // A reload may follow the start of a node at once. Other commands end with their terminal.
     let command = std::env::args_os().nth(1).unwrap_or_default();
     if matches!(command.to_str(), Some("master" | "worker" | "dev")) {
-        signals::ignore_hangups();
+        signals::catch_early();
     }
 
     let ended = match args::ServerArguments::parse().role {

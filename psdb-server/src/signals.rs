@@ -39,13 +39,16 @@ const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 const LAST_LOG_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Keeps SIGHUP from ending the process before [`listen`], which also reports a failure of this.
-/// No request is lost: the certificates have not been read yet.
-pub(crate) fn ignore_hangups() {
+/// No request is lost: the certificates have not been read yet. And makes a write beyond the limit
+/// for the size of files fail like any other, instead of killing the process without a message.
+pub(crate) fn catch_early() {
     #[cfg(unix)]
     if let Ok(runtime) = runtime::Builder::new_current_thread().enable_io().build() {
+        use tokio::signal::unix::{SignalKind, signal};
+        const SIGXFSZ: SignalKind = SignalKind::from_raw(25);
         // Tokio never removes a handler, so it outlives this runtime.
         let _inside = runtime.enter();
-        let _unused = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
+        let _unused = [SignalKind::hangup(), SIGXFSZ].map(signal);
     }
 }
 

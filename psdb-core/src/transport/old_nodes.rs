@@ -18,6 +18,8 @@ use crate::types::{Address, Error, Feature, GroupId, Result};
 
 /// How long a master may take for one answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a new node warns that no master answers.
+const SILENCE_WARNING: Duration = Duration::from_secs(10);
 /// The pause before the masters are asked again.
 const PAUSE: Duration = Duration::from_millis(25);
 /// How long a new cluster may take to raise its level once it has a worker.
@@ -43,6 +45,7 @@ pub(crate) fn check_masters<'a>(
 
         let caller = LeaderCaller::new(env.clone(), transport.clone());
         let mut is_turned_away = false;
+        let mut quiet_since = env.instant();
         loop {
             // The node may have been given only followers.
             let leader = caller.known_leader(GroupId::METADATA).filter(|at| !masters.contains(at));
@@ -56,7 +59,15 @@ pub(crate) fn check_masters<'a>(
             let (group, request) = (GroupId::METADATA, &MasterRequest::GetLevel);
             let level: Result<MasterResponse> =
                 caller.call("the masters", Service::Master, group, masters, request, TIMEOUT).await;
-            is_turned_away = level.is_err_and(|error| !error.is_retryable());
+            is_turned_away = level.as_ref().is_err_and(|error| !error.is_retryable());
+            // A new node does nothing else meanwhile, so nothing else would say why.
+            if let Err(error) = level
+                && !has_joined
+                && env.instant().elapsed_since(quiet_since) >= SILENCE_WARNING
+            {
+                quiet_since = env.instant();
+                tracing::warn!(%error, "this node waits for the masters");
+            }
             env.sleep(PAUSE).await;
         }
     })

@@ -82,7 +82,8 @@ async fn begin(tcp: TcpStream, tls: &Tls, callers: Callers) -> Option<(tls::Stre
         Ok(Err(error)) => {
             let TlsFailure { reason, is_refusal } = TlsFailure::from(&error);
             if is_refusal {
-                tracing::info!(?address, reason, "a connection with TLS could not begin");
+                let address = address.map(tracing::field::display);
+                tracing::info!(address, reason, "a connection with TLS could not begin");
             }
             None
         }
