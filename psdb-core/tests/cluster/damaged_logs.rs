@@ -176,6 +176,25 @@ async fn a_leader_sends_a_snapshot_in_place_of_an_entry_that_it_cannot_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_replica_gets_a_snapshot_if_the_very_first_entry_cannot_be_read() {
+    let raft = RaftConfig { tail_bytes: 1, ..RaftConfig::default() };
+    let (cluster, notes) = filled(three_and_three(8).shards(1).raft(raft).scrub_pause(NEVER)).await;
+    // The first entry lists the members.
+    for node in ["worker-1", "worker-2", "worker-3"] {
+        damage_node(&cluster, node, "worker-3", Extent::Byte).await;
+    }
+    cluster.add_worker("worker-4").await.expect("starts");
+    cluster.client().move_shard(ShardId(0), "worker-3", "worker-4").await.expect("orders");
+
+    let has_snapshot = || async {
+        let statuses = cluster.shard_status(ShardId(0)).await;
+        statuses.get("worker-4").is_some_and(|it| it.snapshot.0 > DOCUMENTS)
+    };
+    eventually(&cluster, "the snapshot", has_snapshot).await;
+    assert_whole(&cluster, &notes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_only_replica_that_needs_the_entry_stops_alone_and_names_the_cure() {
     let builder = three_and_three(6).workers(1).replicas(1).scrub_pause(NEVER);
     let (cluster, notes) = filled(builder).await;

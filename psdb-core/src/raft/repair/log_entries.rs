@@ -32,7 +32,8 @@ impl Repairer {
     pub(super) async fn purge_damaged_entries(&self) {
         let mut damaged = self.links.damaged_entry.subscribe();
         while let Ok(index) = damaged.wait_for(Option::is_some).await.map(|index| *index) {
-            let index = LogIndex(index.unwrap_or(0));
+            // In a status, index 0 also means that nothing is purged.
+            let index = LogIndex(index.unwrap_or(0).max(1));
             self.repairs.log_suspicion().notify_one();
 
             // Only a committed entry can be purged. Another leader has this one, or replaces it.
