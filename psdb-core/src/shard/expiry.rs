@@ -20,12 +20,12 @@ use super::{DatabaseView, Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::codec::entry::id_in;
 use crate::codec::key::{NUMBER, encode_constant};
-use crate::protocol::Cause;
+use crate::protocol::{Cause, IndexDefinition};
 use crate::query::time_field::time_at;
 use crate::query::{Direction, Source as _};
 use crate::raft::{Position, StateError};
 use crate::storage::{self, Store};
-use crate::types::{DatabaseId, DocumentId, Error, Result, Timestamp, Value};
+use crate::types::{DatabaseId, DocumentId, Error, FieldPath, Result, Timestamp, Value};
 
 /// One command ends after the document with which it has deleted this many bytes.
 const EXPIRED_BYTES: usize = 16 << 20;
@@ -39,6 +39,28 @@ pub enum Expiring {
     First(u32),
     /// Those with these ids.
     Among(Vec<DocumentId>),
+}
+
+/// When the documents of a database expire.
+pub(crate) struct Lifetime {
+    pub(crate) path: FieldPath,
+    age_millis: u64,
+}
+
+impl Lifetime {
+    /// The expiry among some definitions, if there is one.
+    pub(crate) fn among(definitions: &[IndexDefinition]) -> Option<Lifetime> {
+        definitions.iter().find_map(|definition| {
+            let (path, age_millis) = definition.expiry()?;
+            Some(Lifetime { path: FieldPath::new(path), age_millis: age_millis.unwrap_or(0) })
+        })
+    }
+
+    /// Whether the time of a document has passed.
+    pub(crate) fn is_over(&self, document: &EncodedDocument, now: Timestamp) -> bool {
+        let time = time_at(&self.path, document.root());
+        time.is_some_and(|time| time.0.saturating_add(self.age_millis) <= now.0)
+    }
 }
 
 /// What is due in one database at one time.

@@ -8,23 +8,41 @@
 use std::sync::Arc;
 
 use super::database::{Database, Effect};
+use crate::codec::EncodedDocument;
 use crate::protocol::IndexDefinition;
 use crate::query::{Predicate, Verdict};
-use crate::types::{Error, Result};
+use crate::types::{DocumentId, Error, Result};
 
 /// One rule, with its lambda compiled.
-pub(super) struct Rule {
+pub(crate) struct Rule {
     pub(super) definition: IndexDefinition,
     predicate: Predicate,
 }
 
+impl Rule {
+    /// The rules among some definitions.
+    pub(crate) fn all(definitions: &[IndexDefinition]) -> Arc<[Rule]> {
+        let rules = definitions.iter().filter_map(|definition| {
+            let predicate = Predicate::compile(definition.rule()?.1);
+            Some(Rule { definition: definition.clone(), predicate })
+        });
+        rules.collect()
+    }
+
+    /// Checks a document in its stored form.
+    pub(crate) fn check(&self, id: &DocumentId, document: &EncodedDocument) -> Result<()> {
+        let verdict = self.predicate.judge(document);
+        if verdict == Verdict::True {
+            return Ok(());
+        }
+        let rule = self.definition.rule().map_or("", |(name, _)| name).to_owned();
+        Err(Error::RuleViolated { rule, id: id.clone(), reason: verdict.to_string() })
+    }
+}
+
 /// The rules among these definitions, and the definitions that have entries.
 pub(super) fn split(mut definitions: Vec<IndexDefinition>) -> (Arc<[Rule]>, Vec<IndexDefinition>) {
-    let rules = definitions.iter().filter_map(|definition| {
-        let predicate = Predicate::compile(definition.rule()?.1);
-        Some(Rule { definition: definition.clone(), predicate })
-    });
-    let rules = rules.collect();
+    let rules = Rule::all(&definitions);
     definitions.retain(|definition| definition.rule().is_none() && definition.feed().is_none());
     (rules, definitions)
 }
@@ -32,15 +50,10 @@ pub(super) fn split(mut definitions: Vec<IndexDefinition>) -> (Arc<[Rule]>, Vec<
 impl Database {
     /// Checks the documents that these effects store.
     pub(super) fn check_rules(&self, effects: &[Effect]) -> Result<()> {
-        for Rule { definition, predicate } in &*self.rules {
+        for rule in &*self.rules {
             for Effect { id, before, after } in effects {
                 let Some(document) = after.as_ref().filter(|_| before != after) else { continue };
-                let verdict = predicate.judge(document);
-                if verdict != Verdict::True {
-                    let rule = definition.rule().map_or("", |(name, _)| name).to_owned();
-                    let reason = verdict.to_string();
-                    return Err(Error::RuleViolated { rule, id: id.clone(), reason });
-                }
+                rule.check(id, document)?;
             }
         }
         Ok(())

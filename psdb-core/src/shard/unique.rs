@@ -63,9 +63,19 @@ impl UniqueKey {
         self.fields.paths().len()
     }
 
-    /// Whether a field is a lambda.
-    pub(crate) fn has_lambda(&self) -> bool {
-        self.fields.paths().iter().any(|path| path.lambda().is_some())
+    /// Refuses a document for which a lambda of the index has no value that could be claimed.
+    pub(crate) fn check_lambdas(&self, id: &DocumentId, document: &EncodedDocument) -> Result<()> {
+        let has_lambda = self.fields.paths().iter().any(|path| path.lambda().is_some());
+        let is_unknown = |values: Vec<Value>| values.contains(&index_lambda::unknown());
+        if !has_lambda || !self.values(document).is_some_and(is_unknown) {
+            return Ok(());
+        }
+        let reason = format!(
+            "the lambda of the unique index '{}' needs too many steps for '{id}', or returns no \
+             value that a document can have",
+            self.name
+        );
+        Err(Error::InvalidDocument { reason })
     }
 
     /// The value of each field, whatever the condition says; `None` if one is missing or null.

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, MaybeDone, join_all, maybe_done};
 
 use super::report::{ImportTally, concerns_one_document};
 use super::{ImportOptions, OnConflict};
-use crate::client::WriteOne;
+use crate::codec::EncodedDocument;
 use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
 use crate::files::document::ImportedDocument;
 use crate::{Database, DocumentId, Error, Result};
@@ -27,8 +27,8 @@ pub(super) enum StoreOutcome {
     Kept,
 }
 
-/// The change of a stored document, with its id and the place for its result.
-type Change<'a> = (&'a DocumentId, WriteOne, &'a mut Result<StoreOutcome>);
+/// The change of a stored document, with its id, its fields and the place for its result.
+type Change<'a> = (&'a DocumentId, &'a EncodedDocument, &'a mut Result<StoreOutcome>);
 
 /// A batch that is being stored.
 pub(super) struct Storing {
@@ -177,21 +177,40 @@ async fn change_existing(
     for ((id, body), result) in documents.iter().zip(results) {
         let (Some(id), Err(Error::DocumentExists { .. })) = (id, &result) else { continue };
         if round.len() == CHANGES_AT_ONCE || round.iter().any(|(other, ..)| *other == id) {
-            change_all(&mut round).await;
+            change_all(database, on_conflict, &mut round).await;
         }
+        round.push((id, body, result));
+    }
+    change_all(database, on_conflict, &mut round).await;
+}
+
+async fn change_all(database: &Database, on_conflict: OnConflict, round: &mut Vec<Change<'_>>) {
+    let mut changes = Vec::with_capacity(round.len());
+    for (id, body, result) in round.drain(..) {
+        changes.push(async move { *result = change(database, on_conflict, id, body).await });
+    }
+    join_all(changes).await;
+}
+
+/// Changes one document. If it has expired or was deleted meanwhile, it is inserted.
+async fn change(
+    database: &Database,
+    on_conflict: OnConflict,
+    id: &DocumentId,
+    body: &EncodedDocument,
+) -> Result<StoreOutcome> {
+    loop {
         let change = match on_conflict {
             OnConflict::Merge => database.update_one_json(id, &body.to_json()),
             _ => database.replace_one_json(id, &body.to_json()),
         };
-        round.push((id, change, result));
+        match change.await {
+            Err(Error::DocumentNotFound { .. }) => {}
+            changed => return changed.map(|_| StoreOutcome::Changed),
+        }
+        match database.restore_encoded(vec![(Some(id.clone()), body.clone())]).await?.pop() {
+            None | Some(Err(Error::DocumentExists { .. })) => {}
+            Some(inserted) => return inserted.map(|_| StoreOutcome::Inserted),
+        }
     }
-    change_all(&mut round).await;
-}
-
-async fn change_all(round: &mut Vec<Change<'_>>) {
-    let mut changes = Vec::with_capacity(round.len());
-    for (_, change, result) in round.drain(..) {
-        changes.push(async move { *result = change.await.map(|_| StoreOutcome::Changed) });
-    }
-    join_all(changes).await;
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::DatabaseInfo;
-use crate::shard::UniqueKey;
+use crate::shard::{Lifetime, Rule, UniqueKey};
 use crate::sharding::{HashRing, Placement, ShardMap, document_ring};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Address, DatabaseId, DocumentId, ShardId};
@@ -21,6 +21,8 @@ pub(crate) struct Route {
     ring: Arc<HashRing<ShardId>>,
     /// Its unique indexes.
     pub(crate) unique: Arc<[UniqueKey]>,
+    pub(crate) rules: Arc<[Rule]>,
+    pub(crate) lifetime: Option<Lifetime>,
     /// When the masters sent it.
     pub(crate) fetched_at: Instant,
 }
@@ -34,7 +36,14 @@ impl Route {
             Some(known) => known.ring.clone(),
             None => Arc::new(document_ring(info.ring, &info.shards)),
         };
-        Route { unique: UniqueKey::all(&mut info.indexes.iter()), info, ring, fetched_at }
+        Route {
+            unique: UniqueKey::all(&mut info.indexes.iter()),
+            rules: Rule::all(&info.indexes),
+            lifetime: Lifetime::among(&info.indexes),
+            info,
+            ring,
+            fetched_at,
+        }
     }
 
     /// The shard of a document; `None` for a database without shards, which masters never create.

@@ -17,7 +17,6 @@ use crate::client::database::{Database, shard_of};
 use crate::client::route::map_cache::Route;
 use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{IndexDefinition, shard_calls};
-use crate::query::index_lambda;
 use crate::shard::{UniqueKey, claim_body, owner_in};
 use crate::types::{DocumentId, Error, Result, Value};
 
@@ -25,19 +24,22 @@ use crate::types::{DocumentId, Error, Result, Value};
 const SHOWN_CHARACTERS: usize = 200;
 
 /// A value that a document needs.
-struct Gain<'a> {
-    index: &'a UniqueKey,
-    claim: DocumentId,
-    id: DocumentId,
-    document: EncodedDocument,
+pub(super) struct Gain<'a> {
+    pub(super) index: &'a UniqueKey,
+    pub(super) claim: DocumentId,
+    pub(super) id: DocumentId,
+    pub(super) document: EncodedDocument,
 }
 
-/// A document that cannot have its value, with [`Error::UniqueViolation`].
+/// A document that a constraint refuses, and why.
 pub(crate) type Refused = (DocumentId, Error);
 
 impl Transaction {
     /// Takes the claims for all writes. The caller has the turn.
     pub(super) async fn claim_all(&self) -> Result<()> {
+        if self.0.state.lock().has_all_claims {
+            return Ok(());
+        }
         let routes: Vec<_> = self.0.state.lock().routes.values().cloned().collect();
         for route in routes.iter().filter(|route| !route.unique.is_empty()) {
             let written: Vec<_> = {
@@ -48,36 +50,6 @@ impl Transaction {
             if let Some((_, refusal)) = self.take(route, self.gains(route, &written)).await?.pop() {
                 return Err(refusal);
             }
-        }
-        Ok(())
-    }
-
-    /// Takes the claims for documents that it has inserted, in their order. Those that cannot have
-    /// their values are not inserted.
-    pub(crate) async fn claim_or_drop(
-        &self,
-        database: &Database,
-        ids: &[DocumentId],
-    ) -> Result<Vec<Refused>> {
-        let _turn = self.turn().await?;
-        let route = self.route(database).await?;
-        let refused = self.take(&route, self.gains(&route, ids)).await?;
-        for (id, _) in &refused {
-            self.0.state.lock().take_back(&(route.info.id, id.clone()));
-        }
-        Ok(refused)
-    }
-
-    /// Takes back the insertions of these documents. Their claims stay, and are dead.
-    pub(crate) async fn drop_inserted(
-        &self,
-        database: &Database,
-        ids: &[DocumentId],
-    ) -> Result<()> {
-        let _turn = self.turn().await?;
-        let route = self.route(database).await?;
-        for id in ids {
-            self.0.state.lock().take_back(&(route.info.id, id.clone()));
         }
         Ok(())
     }
@@ -144,7 +116,7 @@ impl Transaction {
     }
 
     /// The values that these written documents gain.
-    fn gains<'r>(&self, route: &'r Route, ids: &[DocumentId]) -> Vec<Gain<'r>> {
+    pub(super) fn gains<'r>(&self, route: &'r Route, ids: &[DocumentId]) -> Vec<Gain<'r>> {
         let mut gains = Vec::new();
         for id in ids {
             let write = self.0.state.lock().writes.get(&(route.info.id, id.clone())).cloned();
@@ -161,23 +133,8 @@ impl Transaction {
     /// Writes the claims of each document that can have all its values, and returns the others. The
     /// gains of one document follow each other.
     async fn take(&self, route: &Route, gains: Vec<Gain<'_>>) -> Result<Vec<Refused>> {
-        let hidden = route.info.id.hidden();
-        let unknown = index_lambda::unknown;
-        for Gain { index, document, id, .. } in &gains {
-            if index.has_lambda()
-                && index.values(document).is_some_and(|it| it.contains(&unknown()))
-            {
-                let reason = format!(
-                    "the lambda of the unique index '{}' needs too many steps for '{id}', or returns no \
-                     value that a document can have",
-                    index.name
-                );
-                return Err(Error::InvalidDocument { reason });
-            }
-        }
-        let ids: Vec<_> = gains.iter().map(|gain| gain.claim.clone()).collect();
-        let stored = self.documents((route, hidden), &ids).await?;
-        let mut owners = self.living_owners(route, &gains, &stored).await?;
+        gains.iter().try_for_each(|gain| gain.index.check_lambdas(&gain.id, &gain.document))?;
+        let (stored, mut owners) = self.claims_of(route, &gains).await?;
 
         let mut refused: Vec<Refused> = Vec::new();
         let all: Vec<_> = gains.iter().zip(stored).collect();
@@ -190,21 +147,9 @@ impl Transaction {
                 refused.push((gain.id.clone(), violation(gain, owner)));
                 continue;
             }
-            for (Gain { claim, id, .. }, before) in of_document {
-                let now = self.router().env().now();
-                let metadata =
-                    Metadata { id: claim.clone(), version: 1, created_at: now, updated_at: now };
-                let after = Some(claim_body(id, shard_of(route, id)?)?.with_metadata(&metadata));
-                let mut state = self.0.state.lock();
-                let key = (hidden, claim.clone());
-                let origin = match state.writes.get(&key) {
-                    Some(earlier) => earlier.origin,
-                    None if before.is_some() => Origin::Stored,
-                    None => Origin::Inserted,
-                };
-                let (shard, before) = (shard_of(route, claim)?, before.clone());
-                state.put(key, Write { shard, before, after, origin });
-                owners.insert(claim.clone(), id.clone());
+            for (gain, before) in of_document {
+                self.put_claim(route, gain, before.clone())?;
+                owners.insert(gain.claim.clone(), gain.id.clone());
             }
         }
 
@@ -214,13 +159,41 @@ impl Transaction {
         Ok(refused)
     }
 
-    /// By claim, the owners that have their values as the transaction shows them.
-    async fn living_owners(
+    /// Writes the claim of a gain. `before` is the stored one.
+    pub(super) fn put_claim(
+        &self,
+        route: &Route,
+        Gain { claim, id, .. }: &Gain<'_>,
+        before: Option<EncodedDocument>,
+    ) -> Result<()> {
+        let now = self.router().env().now();
+        let metadata = Metadata { id: claim.clone(), version: 1, created_at: now, updated_at: now };
+        let after = Some(claim_body(id, shard_of(route, id)?)?.with_metadata(&metadata));
+        let (shard, key) = (shard_of(route, claim)?, (route.info.id.hidden(), claim.clone()));
+
+        let mut state = self.0.state.lock();
+        let origin = match state.writes.get(&key) {
+            Some(earlier) => earlier.origin,
+            None if before.is_some() => Origin::Stored,
+            None => Origin::Inserted,
+        };
+        state.put(key, Write { shard, before, after, origin });
+        Ok(())
+    }
+
+    /// Reads the claim of each gain. Also returns, by claim, the owners that have their values as
+    /// the transaction shows them.
+    pub(super) async fn claims_of(
         &self,
         route: &Route,
         gains: &[Gain<'_>],
-        claims: &[Option<EncodedDocument>],
-    ) -> Result<BTreeMap<DocumentId, DocumentId>> {
+    ) -> Result<(Vec<Option<EncodedDocument>>, BTreeMap<DocumentId, DocumentId>)> {
+        let ids: Vec<_> = gains.iter().map(|gain| gain.claim.clone()).collect();
+        let claims = self.documents((route, route.info.id.hidden()), &ids).await?;
+        if claims.iter().all(Option::is_none) {
+            return Ok((claims, BTreeMap::new()));
+        }
+
         let owners = claims.iter().map(|claim| Some(owner_in(claim.as_ref()?)?.0));
         let named = gains.iter().zip(owners).filter_map(|(gain, owner)| Some((gain, owner?)));
         // A document that only now gains the value of its dead claim has to wait for its turn.
@@ -238,22 +211,22 @@ impl Transaction {
             Ok(())
         };
         self.visit((route, route.info.id), &ids, &mut check).await?;
-        Ok(living)
+        Ok((claims, living))
     }
 
-    /// Ends the attempt if the shard of a document does not have all unique indexes of the route
-    /// any more. So no write is refused because of an index that was dropped.
-    async fn check_definitions(&self, route: &Route, id: &DocumentId) -> Result<()> {
+    /// Ends the attempt if the shard of a document does not have all unique indexes and rules of
+    /// the route any more. So no write is refused because of one that was dropped.
+    pub(super) async fn check_definitions(&self, route: &Route, id: &DocumentId) -> Result<()> {
         let call = shard_calls::Indexes { database: route.info.id };
         let asked = self.router().ask_shard(shard_of(route, id)?, call, self.next_deadline());
         let Ok(indexes) = asked.await else { return Ok(()) };
         let has = |known: &IndexDefinition| {
-            let defined = indexes.iter().filter(|index| index.name == known.name);
-            let mut defined = defined
+            let mut defined = indexes
+                .iter()
                 .map(|it| IndexDefinition { name: it.name.clone(), fields: it.fields.clone() });
             defined.any(|defined| defined.confirmed() == known.confirmed())
         };
-        if route.info.indexes.iter().filter(|known| known.is_unique()).all(has) {
+        if route.info.indexes.iter().filter(|it| it.is_unique() || it.rule().is_some()).all(has) {
             return Ok(());
         }
         self.router().forget(&route.info.name);
@@ -278,7 +251,7 @@ fn ready_index<'r>(route: &'r Route, name: &str) -> Result<&'r UniqueKey> {
     }
 }
 
-fn violation(gain: &Gain<'_>, owner: DocumentId) -> Error {
+pub(super) fn violation(gain: &Gain<'_>, owner: DocumentId) -> Error {
     let mut values = gain.index.values(&gain.document).unwrap_or_default();
     let json = if values.len() == 1 { values.remove(0) } else { Value::Array(values) }.to_json();
     let mut value: String = json.chars().take(SHOWN_CHARACTERS).collect();

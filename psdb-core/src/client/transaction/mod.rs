@@ -17,6 +17,7 @@
 mod attempt;
 mod claims;
 mod commit;
+mod each;
 mod name;
 mod own_values;
 mod read;
@@ -38,6 +39,7 @@ use crate::types::{Error, Limits, Result, ShardId};
 use state::{End, State};
 
 pub use attempt::Attempt;
+pub(crate) use each::Overwrite;
 pub(crate) use name::Name;
 pub use name::TransactionOutcome;
 pub(crate) use read::OwnWrites;
@@ -47,7 +49,7 @@ pub(crate) use write::Editing;
 const FIRST_HOLD: Duration = Duration::from_millis(500);
 
 /// The reason of a conflict with a change of definitions.
-const REDEFINED: &str = "the unique indexes of one of its databases have changed";
+const REDEFINED: &str = "the constraints of one of its databases have changed";
 
 /// How long the holds of an attempt last at most. The first attempt has the number 0, and no holds.
 pub(super) fn hold_time(attempt: u32) -> Duration {

@@ -98,6 +98,8 @@ pub(super) struct State {
     written_bytes: usize,
     /// How many of the writes are claims. They do not count for the limits.
     claims: usize,
+    /// Whether the claims of all writes are taken already.
+    pub(super) has_all_claims: bool,
     /// For the unique indexes in which it has looked up values, by database and identity.
     pub(super) own_values: SortedMap<(DatabaseId, u64), OwnValues>,
 }
@@ -141,6 +143,7 @@ impl State {
 
     /// Removes a write. Each new write of a document begins with this.
     pub(super) fn take_back(&mut self, key: &Key) -> Option<Write> {
+        self.has_all_claims = false;
         for (_, values) in self.own_values.iter_mut().filter(|(index, _)| index.0 == key.0) {
             values.note_change(&key.1);
         }

@@ -60,7 +60,7 @@ impl Editing {
 
 impl NewDocument {
     /// Whether it is restored, and equal to this document. Storing it again is no error.
-    fn is_copy_of(&self, stored: &EncodedDocument) -> bool {
+    pub(super) fn is_copy_of(&self, stored: &EncodedDocument) -> bool {
         self.has_metadata && self.bytes == stored.bytes()
     }
 }
@@ -112,7 +112,11 @@ impl Transaction {
 
     /// For each new document that has an id: `None` if the id is free, or else whether it is a copy
     /// of the present document.
-    async fn present(&self, route: &Route, new: &[NewDocument]) -> Result<Vec<Option<bool>>> {
+    pub(super) async fn present(
+        &self,
+        route: &Route,
+        new: &[NewDocument],
+    ) -> Result<Vec<Option<bool>>> {
         let (new, ids): (Vec<_>, Vec<_>) =
             new.iter().filter_map(|new| Some((new, new.id.clone()?))).unzip();
         let mut present = vec![None; ids.len()];
@@ -125,12 +129,12 @@ impl Transaction {
     }
 
     /// Returns an editor with the rules that every shard has, also in an upgrade.
-    fn editor(&self, edit: &Edit, programs: &BoundPrograms) -> Result<Editor> {
+    pub(super) fn editor(&self, edit: &Edit, programs: &BoundPrograms) -> Result<Editor> {
         Editor::new(edit, programs, Feature::Base.level(), self.router().env().now())
     }
 
     /// The stored form of a new document.
-    fn new_document(
+    pub(super) fn new_document(
         &self,
         new: &NewDocument,
         id: &DocumentId,
@@ -287,7 +291,11 @@ impl Transaction {
 
     /// Keeps a planned change. A transaction raises the version of a document by one, however often
     /// it changes it. Returns the document as the transaction shows it from now on.
-    fn put(&self, route: &Route, planned: Planned) -> Result<(Updated, Option<EncodedDocument>)> {
+    pub(super) fn put(
+        &self,
+        route: &Route,
+        planned: Planned,
+    ) -> Result<(Updated, Option<EncodedDocument>)> {
         let Planned { id, mut version, old, mut new, .. } = planned;
         let (shard, key) = (shard_of(route, &id)?, (route.info.id, id));
         let earlier = self.0.state.lock().writes.get(&key).map(|write| write.origin);

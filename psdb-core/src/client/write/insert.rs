@@ -4,12 +4,15 @@
 //! *repeat*, which has the id of an earlier document of the call, must not overtake that one. So it
 //! is sent with a condition that needs a stored document, and without one it waits too.
 //!
+//! If the database is known to have a unique index, all documents go to the transactions at once.
+//! Not so under an idempotency key, because another attempt may not know of the index.
+//!
 //! Invariants:
 //! 1. The results are those of single insertions in the order of the documents.
 //! 2. Under an idempotency key, each attempt sends the same documents to the same shard in the same
 //!    batches, also those whose ids the client generates. The answer has the first ids.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,7 +27,7 @@ use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
 use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt, shard_calls};
-use crate::sorted::{Gather as _, SortedMap};
+use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id};
 
@@ -138,9 +141,8 @@ impl Database {
 
             let documents = &documents;
             let call = self.begin_call(&|content| hash_documents(documents, content));
-            let store = |route: Arc<Route>| async move {
-                self.store_by_shard(&route, documents, call).await
-            };
+            let store =
+                |route: Arc<Route>| async move { self.store_routed(&route, documents, call).await };
             self.write_routed(call, store).await
         })
     }
@@ -165,11 +167,10 @@ impl Database {
         })
     }
 
-    /// Inserts the documents that shards have refused because they need claims, and the repeats
-    /// that wait. `unclaimed` has their positions and ids, in order.
+    /// Inserts documents in transactions. `unclaimed` has their positions and ids, in order.
     async fn store_with_claims(
         &self,
-        (documents, repeats): (&[NewDocument], &Repeats),
+        documents: &[NewDocument],
         unclaimed: &[Placed],
         call: WriteCall,
         results: &mut [Option<Result<Inserted>>],
@@ -185,48 +186,80 @@ impl Database {
         }
         let group_of = |position: usize| groups.partition_point(|first| *first <= position) as u64;
 
-        // The ids that these rounds have stored. A retry finds the same ones in their receipts.
-        let mut stored = BTreeSet::new();
         for group in unclaimed.chunk_by(|a, b| group_of(a.0) == group_of(b.0)) {
             // A round may do only some of them, and so may that of an earlier attempt of the call.
             let mut left = group.to_vec();
-            let mut most = left.len();
-            for round in 0.. {
-                let part = next_part(&left[..most.min(left.len())], repeats, &stored);
+            let (mut most, mut round) = (left.len(), 0);
+            while !left.is_empty() {
+                let part = &left[..most.min(left.len())];
                 let insert =
                     |database, transaction| insert_claiming(database, transaction, documents, part);
                 let number = [group_of(group[0].0), round];
-                let done = self.write_atomically(call, Some(number), insert).await.unwrap_or_else(
-                    |error| {
+                let done = match self.write_atomically(call, Some(number), insert).await {
+                    Ok(done) => done,
+                    // The rule is new, or depends on the time of the commit.
+                    Err(Error::RuleViolated { .. }) if part.len() > 1 => {
+                        self.router().forget(self.name());
+                        most = part.len() / 2;
+                        continue;
+                    }
+                    Err(error) => {
                         let failed = if error.is_retryable() { &left[..] } else { part };
                         failed.iter().map(|(position, _)| (*position, Err(error.clone()))).collect()
-                    },
-                );
+                    }
+                };
+
                 // This bounds the work that is taken back when many rounds end early.
                 most = 2 * done.len().max(1);
+                round += 1;
                 left.retain(|(position, _)| {
                     done.binary_search_by_key(position, |it| it.0).is_err()
                 });
                 for (position, result) in done {
-                    stored.extend(result.as_ref().ok().map(|inserted| inserted.id.clone()));
-                    results.get_mut(position).into_iter().for_each(|it| *it = Some(result.clone()));
-                }
-                if left.is_empty() {
-                    break;
+                    if let Some(place) = results.get_mut(position) {
+                        *place = Some(result);
+                    }
                 }
             }
         }
     }
 
-    async fn store_by_shard(
+    async fn store_routed(
         &self,
         route: &Route,
         documents: &[NewDocument],
         call: WriteCall,
     ) -> Result<Vec<Result<Inserted>>> {
+        let place = |(position, document): (usize, &NewDocument)| {
+            (position, document.id.clone().unwrap_or_else(|| self.new_id(route, position)))
+        };
+        let mut unclaimed: Vec<Placed> = documents.iter().enumerate().map(place).collect();
+        let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
+        if route.unique.is_empty() || call.idempotency_key.is_some() {
+            unclaimed =
+                self.store_by_shard(route, (documents, unclaimed), call, &mut results).await?;
+        }
+        if !unclaimed.is_empty() {
+            Box::pin(self.store_with_claims(documents, &unclaimed, call, &mut results)).await;
+        }
+
+        if let Some(Some(Err(missing @ Error::DatabaseNotFound { .. }))) = results.first() {
+            return Err(missing.clone());
+        }
+        let missing = || Err(Error::unexpected_response("a shard"));
+        Ok(results.into_iter().map(|result| result.unwrap_or_else(missing)).collect())
+    }
+
+    /// Sends documents to their shards. Returns those that need a transaction, in order.
+    async fn store_by_shard(
+        &self,
+        route: &Route,
+        (documents, placed): (&[NewDocument], Vec<Placed>),
+        call: WriteCall,
+        results: &mut [Option<Result<Inserted>>],
+    ) -> Result<Vec<Placed>> {
         let mut by_shard: SortedMap<ShardId, Vec<Placed>> = SortedMap::new();
-        for (position, document) in documents.iter().enumerate() {
-            let id = document.id.clone().unwrap_or_else(|| self.new_id(route, position));
+        for (position, id) in placed {
             by_shard.entry(shard_of(route, &id)?).or_default().push((position, id));
         }
 
@@ -257,7 +290,6 @@ impl Database {
         let tasks: Vec<_> = by_shard.into_iter().map(start).collect();
 
         // Put the results into the order of the documents.
-        let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
         let mut unclaimed = Vec::new();
         for (shard, task) in tasks {
             let answers = task.await.map_err(|stopped| Error::Internal {
@@ -265,15 +297,11 @@ impl Database {
                 outcome: Outcome::Unknown,
             })?;
             for (placed, answer) in answers {
-                unclaimed.extend(place_results(all, shard, placed, answer, &mut results)?);
+                unclaimed.extend(place_results(all, (route, shard), placed, answer, results)?);
             }
         }
-        if !unclaimed.is_empty() {
-            unclaimed.sort_unstable_by_key(|(position, _)| *position);
-            Box::pin(self.store_with_claims(all, &unclaimed, call, &mut results)).await;
-        }
-        let missing = || Err(Error::unexpected_response("a shard"));
-        Ok(results.into_iter().map(|result| result.unwrap_or_else(missing)).collect())
+        unclaimed.sort_unstable_by_key(|(position, _)| *position);
+        Ok(unclaimed)
     }
 
     /// Whether a batch of these documents may be sent before the last one is answered. It may then
@@ -336,22 +364,7 @@ impl Database {
     }
 }
 
-/// The first documents, for one transaction. A repeat whose id is still free goes alone: no shard
-/// has checked it yet, and a broken rule would fail the whole transaction.
-fn next_part<'a>(
-    left: &'a [Placed],
-    repeats: &Repeats,
-    stored: &BTreeSet<DocumentId>,
-) -> &'a [Placed] {
-    let mut ids = BTreeSet::new();
-    let unchecked = left.iter().position(|(position, id)| {
-        ids.insert(id) && repeats.contains(position) && !stored.contains(id)
-    });
-    &left[..unchecked.map_or(left.len(), |at| at.max(1))]
-}
-
-/// Inserts some of the documents with their claims. Each succeeds or fails by itself. It ends
-/// before a repeat of a document that has not got its claims.
+/// Inserts the first of these documents with their claims. Each succeeds or fails by itself.
 async fn insert_claiming(
     database: Database,
     transaction: Transaction,
@@ -363,25 +376,7 @@ async fn insert_claiming(
         NewDocument { id: Some(id.clone()), bytes: bytes.clone(), has_metadata: *has_metadata }
     };
     let new: Vec<_> = placed.iter().map(with_id).collect();
-    let mut results = transaction.insert(&database, &new, false).await?;
-
-    let ids: Vec<_> = results.iter().flatten().map(|inserted| inserted.id.clone()).collect();
-    let refused: BTreeMap<_, _> =
-        transaction.claim_or_drop(&database, &ids).await?.into_iter().gather();
-    for result in &mut results {
-        if let Some(refusal) = result.as_ref().ok().and_then(|inserted| refused.get(&inserted.id)) {
-            *result = Err(refusal.clone());
-        }
-    }
-
-    // Such a repeat may take the id, and values that later documents want.
-    let mut earlier = BTreeSet::new();
-    let end = placed.iter().position(|(_, id)| !earlier.insert(id) && refused.contains_key(id));
-    if let Some(end) = end {
-        let later: Vec<_> = ids.into_iter().filter(|id| !earlier.contains(id)).collect();
-        transaction.drop_inserted(&database, &later).await?;
-        results.truncate(end);
-    }
+    let results = transaction.insert_each(&database, &new).await?;
     Ok(placed.iter().map(|(position, _)| *position).zip(results).collect())
 }
 
@@ -401,7 +396,7 @@ fn hash_documents(documents: &[NewDocument], content: &mut Hasher) {
 /// and the repeats that have to wait.
 fn place_results(
     (documents, repeats): (&[NewDocument], &Repeats),
-    shard: ShardId,
+    (route, shard): (&Route, ShardId),
     placed: Vec<Placed>,
     answer: Result<BatchResults>,
     results: &mut [Option<Result<Inserted>>],
@@ -426,6 +421,8 @@ fn place_results(
         let id = if documents[position].has_metadata { id } else { first_ids.next().unwrap_or(id) };
         // A repeat can get the refusals of its condition.
         let written = written.map_err(|error| match error {
+            // The earlier document may have expired on arrival.
+            Error::VersionConflict { .. } if route.lifetime.is_some() => Error::unclaimed(),
             Error::DocumentNotFound { .. } if repeats.contains(&position) => Error::unclaimed(),
             Error::VersionConflict { id, .. } if repeats.contains(&position) => {
                 Error::DocumentExists { id }
