@@ -49,6 +49,7 @@ pub(crate) async fn health_workload(world: World) {
         operator.crash_one().await;
         operator.until_healthy().await;
     }
+    operator.fail_all_syncs().await;
 
     let Operator { cluster, client, written, .. } = &operator;
     for shard in 0..SHARDS {
@@ -122,6 +123,29 @@ impl Operator {
             disk.clear_faults();
             cluster.restart(&node).await.expect("runs, or starts");
             self.until_healthy().await;
+        }
+    }
+
+    /// Lets a sync fail on all workers, so that no peer can replace what it loses.
+    async fn fail_all_syncs(&self) {
+        let workers = ["worker-1", "worker-2", "worker-3"];
+        let database = self.client.create_database("synced").shards(1).await.expect("creates");
+        for worker in workers {
+            self.cluster.fail_disk(worker).await.expect("exists").fail_at(1, Fault::SyncError);
+        }
+        let impatient = self.client.with_timeout(PATIENCE).database("synced");
+        let inserted = impatient.insert_one(&json!({"text": "x".repeat(40_000)})).await;
+
+        for worker in workers {
+            self.cluster.crash(worker).await.expect("crashes");
+            self.cluster.fail_disk(worker).await.expect("exists").clear_faults();
+        }
+        for worker in workers {
+            self.cluster.restart(worker).await.expect("starts");
+        }
+        self.until_healthy().await;
+        if let Ok(inserted) = inserted {
+            assert!(database.get(&inserted.id).await.expect("reads").is_some(), "a write is lost");
         }
     }
 
