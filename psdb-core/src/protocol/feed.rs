@@ -41,7 +41,7 @@ pub struct FeedSettings {
 }
 
 /// Where a transaction over several shards goes in the feeds. Each yes proposes an order, and the
-/// transaction gets all of them joined. It is empty if no feed is on.
+/// transaction gets all of them joined. Below level 5 it is empty if no feed is on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedOrder {
     /// See [`Stamp::count`].
@@ -49,6 +49,7 @@ pub struct FeedOrder {
     /// The time of its events.
     pub time: Timestamp,
     /// The feeds that get a part. A shard does not know its own number, and writes `None`.
+    /// From level 5 on, a written database without a feed is listed with its hidden id.
     pub parts: Vec<(DatabaseId, Option<ShardId>)>,
 }
 

@@ -3,16 +3,19 @@
 //!
 //! ```text
 //! | length u32 | time u64 | cause u8 | clear: token u64;  part: count u32, shards u32 ... |
-//! for each document: | misses u8 | length u32 | before | length u32 | after |     little-endian
+//! for each document: | flags u8 | length u32 | before | length u32 | after |     little-endian
 //! ```
-//! A length of 0 means no document. `misses` is 0 on disk; a filter sets bit 0 if it does not match
-//! before, and bit 1 if it does not match after.
+//! A length of 0 means no document. A filter sets bit 0 of the flags if it does not match before,
+//! and bit 1 if it does not match after. Bit 2 is set on disk if the transaction has also written
+//! to other databases. Release 0.1.2 ignores that bit.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::codec::EncodedDocument;
 use crate::query::{Meter, Program, Skipped};
 use crate::types::{Error, Outcome, Result, ShardId, Timestamp};
+
+const CROSSES_DATABASES: u8 = 1 << 2;
 
 /// What has made a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +71,7 @@ impl FeedRecord {
     /// Appends a record to `out`.
     pub(crate) fn write<'d>(
         out: &mut Vec<u8>,
-        (time, cause): (Timestamp, &Cause),
+        (time, cause, crosses_databases): (Timestamp, &Cause, bool),
         deltas: impl Iterator<Item = ([&'d Option<EncodedDocument>; 2], [bool; 2])>,
     ) {
         let begin = out.len();
@@ -88,8 +91,9 @@ impl FeedRecord {
             }
         }
 
+        let flags = if crosses_databases { CROSSES_DATABASES } else { 0 };
         for (documents, [before, after]) in deltas {
-            out.push(u8::from(before) | u8::from(after) << 1);
+            out.push(flags | u8::from(before) | u8::from(after) << 1);
             for document in documents {
                 let bytes = document.as_ref().map_or(&[][..], |document| document.bytes());
                 out.put_u32_le(bytes.len() as u32);
@@ -122,6 +126,11 @@ impl FeedRecord {
             other => return Err(invalid(format!("it has the cause {other}"))),
         };
         Ok(FeedRecord { time, cause, missing_bytes, deltas: bytes })
+    }
+
+    /// Whether its transaction has also written to other databases.
+    pub(crate) fn crosses_databases(&self) -> bool {
+        self.deltas.first().is_some_and(|flags| flags & CROSSES_DATABASES != 0)
     }
 
     /// The changes of a whole record. `decode` checks each document.

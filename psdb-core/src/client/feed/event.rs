@@ -59,6 +59,8 @@ pub struct Event {
     pub time: Timestamp,
     /// The write or the transaction; `None` in a snapshot.
     pub change: Option<ChangeId>,
+    /// Whether its transaction has also written to other databases.
+    pub(super) crosses_databases: bool,
 }
 
 /// The events of one write, of one whole transaction, or of a piece of a snapshot.
@@ -148,12 +150,20 @@ impl FromStr for ChangeId {
 impl Event {
     /// An event without a document.
     pub(super) fn bare(kind: EventKind, time: Timestamp) -> Event {
-        Event { kind, id: None, before: None, after: None, time, change: None }
+        Event {
+            kind,
+            id: None,
+            before: None,
+            after: None,
+            time,
+            change: None,
+            crosses_databases: false,
+        }
     }
 
     /// All its fields as one line of JSON.
     pub fn to_json(&self) -> String {
-        let Event { kind, id, before, after, time, change } = self;
+        let Event { kind, id, before, after, time, change, .. } = self;
         let [id, before, after, change] = [
             id.as_ref().map(|id| Value::from(id.as_str()).to_json()),
             before.as_ref().map(Document::to_json),

@@ -223,7 +223,15 @@ impl Source {
             let after = after.map(Document::from_document).transpose()?;
             let id = after.as_ref().or(before.as_ref()).map(|document| document.id().clone());
             if !matches!(&self.wanted, Wanted::Document(only) if Some(only) != id.as_ref()) {
-                events.push(Event { kind, id, before, after, time: record.time, change });
+                events.push(Event {
+                    kind,
+                    id,
+                    before,
+                    after,
+                    time: record.time,
+                    change,
+                    crosses_databases: record.crosses_databases(),
+                });
             }
         }
         Ok(())

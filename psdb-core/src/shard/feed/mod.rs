@@ -112,12 +112,14 @@ pub(super) struct Origin {
     pub(super) time: Timestamp,
     /// `None` takes the next one.
     pub(super) stamp: Option<Stamp>,
+    /// Whether it is a transaction that also writes to other databases.
+    pub(super) crosses_databases: bool,
 }
 
 impl Origin {
     /// A record that only this shard has, with the time of its entry.
     pub(super) fn local(cause: Cause, at: Position) -> Origin {
-        Origin { cause, time: at.time, stamp: None }
+        Origin { cause, time: at.time, stamp: None, crosses_databases: false }
     }
 }
 
@@ -185,7 +187,7 @@ impl Feed {
         new.bytes.reserve(documents.map(|document| document.bytes().len() + 32).sum());
         let changed = effects.iter().filter(|effect| effect.before != effect.after);
         let deltas = changed.map(|effect| ([&effect.before, &effect.after], [false; 2]));
-        FeedRecord::write(&mut new.bytes, (time, &origin.cause), deltas);
+        FeedRecord::write(&mut new.bytes, (time, &origin.cause, origin.crosses_databases), deltas);
         let end = new.bytes.len();
 
         let size = if end - begin > SMALL_RECORD_BYTES { PIECE_BYTES } else { SMALL_PIECE_BYTES };

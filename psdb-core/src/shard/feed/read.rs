@@ -151,7 +151,11 @@ fn select(
     }
     let mut selected = Vec::new();
     let deltas = kept.iter().map(|delta| (delta.documents.each_ref(), delta.misses));
-    FeedRecord::write(&mut selected, (record.time, &record.cause), deltas);
+    FeedRecord::write(
+        &mut selected,
+        (record.time, &record.cause, record.crosses_databases()),
+        deltas,
+    );
     Ok(Some(if selected.len() > PIECE_BYTES {
         stored.slice(..PIECE_BYTES)
     } else {

@@ -56,7 +56,7 @@ fn a_prepared_transaction_does_not_hold_up_a_missed_clearing_or_deletion() {
             apply(&mut shard, 2, Command::Write { database, operations: vec![insert("old")] });
         }
         apply(&mut shard, 3, Command::Clear { database: CLEARED_BEFORE, token: 7 });
-        assert_eq!(apply(&mut shard, 4, prepare(ShardId(1))), Response::Changed { removed: 0 });
+        assert!(matches!(apply(&mut shard, 4, prepare(ShardId(1))), Response::Ordered(_)));
 
         let existing = vec![CLEARED, CLEARED_BEFORE, KEPT];
         let cleared = vec![(CLEARED, 8), (CLEARED_BEFORE, 7)];

@@ -261,7 +261,12 @@ impl Shard {
             return Ok(no("another transaction is being committed on its documents"));
         }
         if others.is_empty() {
-            let origin = |_| Origin::local(Cause::Write, at);
+            let written: Vec<_> = effects.iter().map(|(database, _)| *database).collect();
+            let level = self.level;
+            let origin = |database| Origin {
+                crosses_databases: order::crosses(written.iter().copied(), database, level),
+                ..Origin::local(Cause::Write, at)
+            };
             return self.store_part(trees, at, effects, receipt.as_ref(), &origin);
         }
 
@@ -352,7 +357,8 @@ impl Shard {
             }
             effects.push((database.id, of_database));
         }
-        let origin = |database| order::origin(id, &order, database);
+        let level = self.level;
+        let origin = |database| order::origin(id, &order, database, level);
         self.store_part(trees, at, effects, receipt.as_ref(), &origin)
     }
 

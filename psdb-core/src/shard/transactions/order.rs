@@ -13,7 +13,7 @@ use crate::protocol::{Cause, FeedOrder, Stamp, TransactionId};
 use crate::raft::{Position, StateError};
 use crate::shard::feed::Origin;
 use crate::shard::{Response, Shard};
-use crate::types::{DatabaseId, PlantedBug, ShardId, is_planted};
+use crate::types::{DatabaseId, Feature, PlantedBug, ShardId, is_planted};
 
 /// The highest count that a client can ask for. It leaves room for all later ones.
 const MAX_COUNT: u64 = 1 << 62;
@@ -37,13 +37,15 @@ impl Shard {
                 order.count = order.count.max(feed.next_count());
                 order.time = order.time.max(feed.next_time(at.time));
                 order.parts.push((*database, None));
+            } else if !database.is_hidden() && Feature::CrossDatabaseMarks.exists_at(self.level) {
+                order.parts.push((database.hidden(), None));
             }
         }
         if order.parts.is_empty() {
             return Ok(DONE);
         }
 
-        for (database, _) in &order.parts {
+        for (database, _) in order.parts.iter().filter(|(database, _)| !database.is_hidden()) {
             self.change_feed(*database, &mut |feed| {
                 feed.propose(order.count, at);
                 Ok(())
@@ -61,7 +63,7 @@ impl Shard {
         joined: Option<FeedOrder>,
     ) -> Result<Option<FeedOrder>, StateError> {
         let Some(own) = self.transactions.orders.remove(&id) else { return Ok(joined) };
-        for (database, _) in &own.parts {
+        for (database, _) in own.parts.iter().filter(|(database, _)| !database.is_hidden()) {
             self.change_feed(*database, &mut |feed| {
                 feed.withdraw(own.count, at);
                 Ok(())
@@ -79,7 +81,12 @@ impl Shard {
 }
 
 /// The origin of the record that a transaction leaves in the feed of a database.
-pub(super) fn origin(id: TransactionId, order: &FeedOrder, database: DatabaseId) -> Origin {
+pub(super) fn origin(
+    id: TransactionId,
+    order: &FeedOrder,
+    database: DatabaseId,
+    level: u32,
+) -> Origin {
     let parts = order.parts.iter().filter(|(of, _)| *of == database);
     let shards: Vec<ShardId> = parts.filter_map(|(_, shard)| *shard).collect();
     Origin {
@@ -87,5 +94,15 @@ pub(super) fn origin(id: TransactionId, order: &FeedOrder, database: DatabaseId)
         time: order.time,
         // Readers must not learn the id, with which they could finish the transaction.
         stamp: Some(Stamp { count: order.count, tag: digest::hash(&id.to_be_bytes()) }),
+        crosses_databases: crosses(order.parts.iter().map(|(of, _)| *of), database, level),
     }
+}
+
+/// Whether the record of `database` is marked at this level, if its transaction writes to `all`.
+pub(super) fn crosses(
+    mut all: impl Iterator<Item = DatabaseId>,
+    database: DatabaseId,
+    level: u32,
+) -> bool {
+    Feature::CrossDatabaseMarks.exists_at(level) && all.any(|other| other.visible() != database)
 }

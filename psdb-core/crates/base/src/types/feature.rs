@@ -40,6 +40,8 @@ pub enum Feature {
     Envelopes,
     /// A shard can continue from one replica, and then get its other replicas back.
     ShardRecovery,
+    /// A record of a feed says whether its transaction has also written to other databases.
+    CrossDatabaseMarks,
 }
 
 impl Feature {
@@ -58,7 +60,8 @@ impl Feature {
             | Feature::DatabaseReceipts
             | Feature::ClockJumps
             | Feature::Envelopes
-            | Feature::ShardRecovery => 5,
+            | Feature::ShardRecovery
+            | Feature::CrossDatabaseMarks => 5,
         }
     }
 
