@@ -175,5 +175,6 @@ fn report(report: &UndoReport) -> Answer {
         "conflicts": report.conflicts,
         "examples": examples.collect::<serde_json::Value>(),
         "conflict_examples": conflicts.collect::<serde_json::Value>(),
+        "note": report.note,
     }))
 }

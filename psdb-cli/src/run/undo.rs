@@ -218,6 +218,7 @@ fn left_alone(report: &UndoReport) -> Vec<String> {
             .map(|(id, reason)| format!("{}: {reason}", id.as_str()));
         lines.extend(listed(examples, report.conflicts));
     }
+    lines.extend(report.note.iter().map(|note| format!("Note: {note}")));
     lines
 }
 
@@ -247,6 +248,7 @@ fn fields(report: &UndoReport, is_applied: bool) -> Vec<(&'static str, Json)> {
         ("conflicts", report.conflicts.into()),
         ("examples", Json::List(report.examples.iter().map(example).collect())),
         ("conflict_examples", Json::List(report.conflict_examples.iter().map(conflict).collect())),
+        ("note", report.note.as_ref().map_or(Json::Null, Json::text)),
         ("plan", Json::text(&report.plan)),
     ]
 }

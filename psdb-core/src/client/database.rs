@@ -611,11 +611,6 @@ impl<T: FromDocument> Database<T> {
         self.change(id, Change::Replace(document.map(Patch::Fields)))
     }
 
-    /// As [`Database::replace_one`], with encoded fields.
-    pub(super) fn replace_encoded(&self, id: &DocumentId, fields: EncodedDocument) -> WriteOne<T> {
-        self.change(id, Change::Replace(Ok(Patch::Fields(fields))))
-    }
-
     /// Deletes a document.
     pub fn delete_one(&self, id: &DocumentId) -> WriteOne<T> {
         self.change(id, Change::Delete)

@@ -85,7 +85,8 @@ class UndoReport(TypedDict):
     """What an undo would do, or has done, in numbers of documents.
 
     `unchanged` ones are already as they were, and `conflicts` are left as they are. By id, the
-    examples have the first 100 actions, and the reasons of the first 1,000 conflicts.
+    examples have the first 100 actions, and the reasons of the first 1,000 conflicts. The `note`
+    says if it reverses only this database's part of a transaction.
     """
 
     plan: str
@@ -96,6 +97,7 @@ class UndoReport(TypedDict):
     conflicts: int
     examples: dict[str, Literal["insert", "replace", "delete"]]
     conflict_examples: dict[str, str]
+    note: str | None
 
 
 class PlanStep(TypedDict):

@@ -114,7 +114,7 @@ fn copy<'a>(
 
             let is_later = |shard, event: &Event| cut.precedes(&states, shard, event);
             let mut effects = NetEffects::new(&source, &spans, &is_later);
-            while let Some(batch) = effects.next_batch().await? {
+            while let Some(batch) = effects.next_batch(&|_| true).await? {
                 target.atomically(None, |within, _: Transaction| delete(within, &batch)).await?;
                 let old = batch.into_iter().filter_map(|net| net.before).collect();
                 store(&target, old).await?;

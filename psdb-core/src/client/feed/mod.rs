@@ -5,7 +5,8 @@
 //!                                    ├─► history
 //!                                    └─► net: first and last state of each document ─► undo, copy
 //! ```
-//! `place` says on which side of a time or a token a change is.
+//! `place` says on which side of a time or a token a change is, and `schedule` in which order an
+//! undo writes.
 //!
 //! **See also:** `shard::feed`, which keeps the records, and `docs/feed.md`.
 
@@ -15,6 +16,8 @@ mod history;
 mod merge;
 mod net;
 mod place;
+mod reversal;
+mod schedule;
 mod settings;
 mod source;
 mod token;

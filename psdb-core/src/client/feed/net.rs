@@ -5,7 +5,9 @@
 //! returns each document at its first change. If a shard has too many documents for that, both
 //! passes are repeated for the next range of the hashes of their ids.
 //!
-//! Invariant: memory does not grow with the number or the size of the changes.
+//! Invariants:
+//! 1. Memory does not grow with the number or the size of the changes.
+//! 2. The same spans return the same effects in the same order.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +17,8 @@ use super::source::{Source, Span};
 use super::{Event, EventKind};
 use crate::client::Document;
 use crate::codec::digest;
+use crate::protocol::Stamp;
+use crate::shard::UniqueKey;
 use crate::sorted::SortedMap;
 use crate::types::{DocumentId, Error, Result, ShardId};
 
@@ -23,12 +27,12 @@ const PASS_DOCUMENTS: usize = 1 << 20;
 /// About how many bytes the feed needs for a change besides its documents.
 const RECORD_BYTES: usize = 64;
 /// The most documents of one batch.
-const BATCH_DOCUMENTS: usize = 2_000;
+pub(super) const BATCH_DOCUMENTS: usize = 2_000;
 /// The most bytes of one batch, unless it has one document.
-const BATCH_BYTES: usize = 4 << 20;
+pub(super) const BATCH_BYTES: usize = 4 << 20;
 
 /// Whether an event on a shard is one of the changes.
-pub(super) type Chosen<'a> = dyn Fn(ShardId, &Event) -> Certainty + Sync + 'a;
+pub(super) type Chosen<'a> = dyn Fn(ShardId, &Event) -> Certainty + Send + Sync + 'a;
 
 /// An answer that may not be known. Two conditions together have the lower of their answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,9 +44,13 @@ pub(super) enum Certainty {
 
 /// What the changes have done to one document.
 pub(super) struct Net {
+    /// Its position among all effects.
+    pub(super) number: usize,
     pub(super) id: DocumentId,
     pub(super) before: Option<Document>,
     pub(super) last: Last,
+    /// The unique values of its last state, as [`values_of`] returns them.
+    pub(super) last_values: Box<[u64]>,
 }
 
 /// A document at the end of the feed.
@@ -53,27 +61,42 @@ pub(super) struct Last {
     /// The same for its fields without metadata.
     fields: u64,
     bytes: u32,
-    /// Whether another change came after the first chosen one.
+    /// Whether other changes came after the first chosen one, and do not cancel each other.
     pub(super) has_other_change: bool,
     /// Whether it has a change that may be chosen or not.
     pub(super) is_in_doubt: bool,
+}
+
+/// A document during the first pass.
+struct Tracked {
+    last: Last,
+    /// The hash of its fields after the last chosen change.
+    chosen_fields: u64,
+    values: Box<[u64]>,
 }
 
 /// Returns the net effects in batches.
 pub(super) struct NetEffects<'a> {
     source: &'a Source,
     chosen: &'a Chosen<'a>,
+    /// The indexes for [`Net::last_values`].
+    pub(super) unique: &'a [UniqueKey],
+    /// The last record of each shard that may cancel an earlier change, as an undo does.
+    pub(super) cancels_until: SortedMap<ShardId, Stamp>,
     /// The passes that have not begun, each with its lowest hash.
     passes: Vec<(Span, u128)>,
     /// What is left of the second pass.
     span: Option<Span>,
     events: std::vec::IntoIter<Event>,
     /// The documents of this pass that were not returned yet.
-    documents: BTreeMap<u128, Last>,
+    documents: BTreeMap<u128, Tracked>,
+    returned: usize,
     /// What did not fit into the last batch.
     left_over: Option<Net>,
     /// For each shard, the bytes of its span and of the events that reversing its effects adds.
     pub(super) feed_bytes: SortedMap<ShardId, usize>,
+    /// Whether a chosen change is a transaction that has also written to other databases.
+    pub(super) crosses_databases: bool,
 }
 
 impl From<bool> for Certainty {
@@ -120,11 +143,22 @@ impl Last {
     }
 }
 
+impl Net {
+    /// How many bytes reversing it counts in a transaction.
+    pub(super) fn size_bytes(&self) -> usize {
+        size(self.before.as_ref()).max(self.last.bytes as usize)
+    }
+}
+
 impl<'a> NetEffects<'a> {
     pub(super) fn new(source: &'a Source, spans: &[Span], chosen: &'a Chosen<'a>) -> Self {
         NetEffects {
             source,
             chosen,
+            unique: &[],
+            cancels_until: SortedMap::new(),
+            returned: 0,
+            crosses_databases: false,
             feed_bytes: SortedMap::new(),
             passes: spans.iter().rev().map(|span| (*span, 0)).collect(),
             span: None,
@@ -134,14 +168,21 @@ impl<'a> NetEffects<'a> {
         }
     }
 
-    /// The next effects, which fit into one transaction; `None` after the last.
-    pub(super) async fn next_batch(&mut self) -> Result<Option<Vec<Net>>> {
+    /// The next effects whose numbers are wanted; `None` after the last. They fit into one
+    /// transaction.
+    pub(super) async fn next_batch(
+        &mut self,
+        is_wanted: &(dyn Fn(usize) -> bool + Sync),
+    ) -> Result<Option<Vec<Net>>> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         while batch.len() < BATCH_DOCUMENTS
             && let Some(net) = self.next().await?
         {
-            bytes += size(net.before.as_ref()).max(net.last.bytes as usize);
+            if !is_wanted(net.number) {
+                continue;
+            }
+            bytes += net.size_bytes();
             if bytes > BATCH_BYTES && !batch.is_empty() {
                 self.left_over = Some(net);
                 break;
@@ -170,7 +211,7 @@ impl<'a> NetEffects<'a> {
             };
             if (self.chosen)(span.shard, &event) != Certainty::No
                 && let Some(id) = event.id
-                && let Some(last) = self.documents.remove(&hash(&id))
+                && let Some(Tracked { last, values, .. }) = self.documents.remove(&hash(&id))
             {
                 if !last.has_other_change && !last.is_in_doubt {
                     *self.feed_bytes.entry(span.shard).or_default() +=
@@ -178,7 +219,9 @@ impl<'a> NetEffects<'a> {
                 }
                 // A document would keep its whole record in memory.
                 let before = event.before.map(Document::into_detached);
-                return Ok(Some(Net { id, before, last }));
+                let number = self.returned;
+                self.returned += 1;
+                return Ok(Some(Net { number, id, before, last, last_values: values }));
             }
         }
     }
@@ -187,6 +230,7 @@ impl<'a> NetEffects<'a> {
     async fn first_pass(&mut self, whole: Span, lowest: u128) -> Result<()> {
         let mut span = whole;
         let mut pass = Pass { lowest, ..Pass::default() };
+        let cancels_until = self.cancels_until.get(&span.shard).copied();
         let mut bytes = 0;
         while let Some(events) = span.next(self.source).await? {
             for event in events {
@@ -196,13 +240,17 @@ impl<'a> NetEffects<'a> {
                 bytes += RECORD_BYTES + size(event.before.as_ref()) + size(event.after.as_ref());
                 if let Some(id) = &event.id {
                     let chosen = (self.chosen)(span.shard, &event);
-                    pass.note(hash(id), chosen, &|| Last::of(event.after.as_ref()), PASS_DOCUMENTS);
+                    self.crosses_databases |= event.crosses_databases && chosen == Certainty::Yes;
+                    let may_cancel = event.change.map(|it| it.stamp) <= cancels_until;
+                    let after = event.after.as_ref();
+                    let state = || (Last::of(after), values_of(self.unique, after));
+                    pass.note(hash(id), (chosen, may_cancel), &state, PASS_DOCUMENTS);
                 }
             }
         }
         self.feed_bytes.entry(span.shard).or_insert(bytes);
         self.passes.extend(pass.first_left_out.map(|lowest| (whole, lowest)));
-        self.documents = pass.documents;
+        self.documents = pass.end();
         Ok(())
     }
 }
@@ -212,25 +260,64 @@ impl<'a> NetEffects<'a> {
 struct Pass {
     lowest: u128,
     first_left_out: Option<u128>,
-    documents: BTreeMap<u128, Last>,
+    documents: BTreeMap<u128, Tracked>,
+}
+
+impl Tracked {
+    /// Whether other changes since the last chosen one have left other fields.
+    fn has_other_fields(&self) -> bool {
+        self.last.fields != self.chosen_fields
+    }
 }
 
 impl Pass {
-    /// Notes a change. With more than `most` documents, the range becomes shorter.
-    fn note(&mut self, key: u128, chosen: Certainty, last: &dyn Fn() -> Last, most: usize) {
+    /// Notes a change, whose result `state` returns. With more than `most` documents, the range
+    /// becomes shorter.
+    fn note(
+        &mut self,
+        key: u128,
+        (chosen, may_cancel): (Certainty, bool),
+        state: &dyn Fn() -> (Last, Box<[u64]>),
+        most: usize,
+    ) {
         let is_in_range = key >= self.lowest && self.first_left_out.is_none_or(|end| key < end);
-        let known = match self.documents.get(&key) {
-            Some(known) => *known,
-            None if chosen != Certainty::No && is_in_range => Last::of(None),
-            None => return,
-        };
-        let has_other_change = known.has_other_change || chosen == Certainty::No;
-        let is_in_doubt = known.is_in_doubt || chosen == Certainty::Unknown;
-        self.documents.insert(key, Last { has_other_change, is_in_doubt, ..last() });
+        let known = self.documents.get(&key);
+        if known.is_none() && (chosen == Certainty::No || !is_in_range) {
+            return;
+        }
+
+        let (mut last, values) = state();
+        let mut chosen_fields = last.fields;
+        last.is_in_doubt = chosen == Certainty::Unknown;
+        if let Some(known) = known {
+            last.is_in_doubt |= known.last.is_in_doubt;
+            last.has_other_change = known.last.has_other_change;
+            if chosen == Certainty::No {
+                last.has_other_change |= !may_cancel;
+                chosen_fields = known.chosen_fields;
+            } else {
+                last.has_other_change |= known.has_other_fields();
+            }
+        }
+        self.documents.insert(key, Tracked { last, chosen_fields, values });
         if self.documents.len() > most {
             self.first_left_out = self.documents.pop_last().map(|(key, _)| key);
         }
     }
+
+    /// The documents after all changes are noted.
+    fn end(mut self) -> BTreeMap<u128, Tracked> {
+        for tracked in self.documents.values_mut() {
+            tracked.last.has_other_change |= tracked.has_other_fields();
+        }
+        self.documents
+    }
+}
+
+/// The hashes of the values that a document has in these indexes.
+pub(super) fn values_of(unique: &[UniqueKey], document: Option<&Document>) -> Box<[u64]> {
+    let claims = unique.iter().filter_map(|index| index.claim_of(document?.encoded()));
+    claims.map(|claim| digest::hash(claim.as_str().as_bytes())).collect()
 }
 
 fn size(document: Option<&Document>) -> usize {
@@ -254,11 +341,11 @@ mod tests {
             while let Some(lowest) = next {
                 let mut pass = Pass { lowest, ..Pass::default() };
                 for change in 0..120_u32 {
-                    let last = || Last { bytes: change / 40, ..Last::of(None) };
-                    pass.note((change * 17 % 40).into(), Certainty::Yes, &last, most);
+                    let last = || (Last { bytes: change / 40, ..Last::of(None) }, Box::default());
+                    pass.note((change * 17 % 40).into(), (Certainty::Yes, false), &last, most);
                     assert!(pass.documents.len() <= most);
                 }
-                found.extend(pass.documents.iter().map(|(key, last)| (*key, last.bytes)));
+                found.extend(pass.documents.iter().map(|(key, it)| (*key, it.last.bytes)));
                 next = pass.first_left_out;
             }
             assert_eq!(found, (0..40).map(|key| (key, 2)).collect::<Vec<_>>());

@@ -5,18 +5,23 @@
 //! stored: a document that has its old fields is left alone, so the same call continues.
 //!
 //! Invariant: a document is written only if each of its changes is known to be chosen or not, and
-//! no other change has come after the chosen ones.
+//! other changes after the chosen ones have cancelled each other before the plan was made.
+//!
+//! **See also:** `reversal`, which decides about the documents and writes them.
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::net::{Certainty, Last, Net, NetEffects};
+use super::net::Certainty;
 use super::place::Cut;
+use super::reversal::Reversal;
 use super::source::{Source, Span, States};
 use super::token::{self, Token};
 use super::{ChangeId, Event, EventKind, FeedPlace};
-use crate::client::{Database, Transaction};
+use crate::client::Database;
 use crate::protocol::Wanted;
+use crate::shard::{Lifetime, UniqueKey};
+use crate::sorted::SortedMap;
 use crate::types::{DocumentId, Error, Result, ShardId, Timestamp, validate_document_id};
 
 /// The key of the checksum of plans.
@@ -24,13 +29,6 @@ const PLAN: [u8; 16] = *b"psdb undo plan 2";
 /// The same for plans that have only whole milliseconds. Release 0.1.2 knows these, and refuses the
 /// others.
 const MILLISECOND_PLAN: [u8; 16] = *b"psdb undo plan 1";
-/// How many writes a report names.
-const EXAMPLES: usize = 100;
-/// How many conflicts it names.
-const CONFLICT_EXAMPLES: usize = 1_000;
-/// The reason of a conflict with a change whose side of a time is not known.
-const IN_DOUBT: &str = "it has changed in the millisecond of the given time, and the order is not \
-                        known; give a token of the feed, or undo single changes of its history";
 
 /// Changes about to be reversed; call [`Undo::plan`].
 #[must_use = "nothing happens before `plan` is called"]
@@ -64,13 +62,15 @@ pub struct UndoReport {
     pub deleted: u64,
     /// Those that are as they were already.
     pub unchanged: u64,
-    /// Those that stay as they are, because of a later change, a constraint, or a change in the
-    /// millisecond of a clock's reading.
+    /// Those that stay as they are, because of a later change, a constraint, the expiry, or a
+    /// change in the millisecond of a clock's reading.
     pub conflicts: u64,
     /// The first 100 writes.
     pub examples: Vec<(DocumentId, UndoAction)>,
     /// The first 1,000 conflicts, each with its reason.
     pub conflict_examples: Vec<(DocumentId, String)>,
+    /// A sentence for people, if it reverses only this database's part of a transaction.
+    pub note: Option<String>,
 }
 
 /// Which changes are reversed.
@@ -87,22 +87,6 @@ struct Choice<P> {
 struct Plan<P = Cut> {
     choice: Choice<P>,
     end: Token,
-}
-
-/// What becomes of one document.
-enum Verdict {
-    Write(UndoAction),
-    Unchanged,
-    Conflict(String),
-}
-
-/// One reading of the feed for a plan.
-struct Round<'a> {
-    plan: &'a Plan,
-    writes: bool,
-    report: &'a mut UndoReport,
-    /// Whether a unique value was in the way. A later batch may have freed it.
-    has_met_unique: bool,
 }
 
 impl UndoAction {
@@ -181,7 +165,7 @@ impl<T> Database<T> {
         Undo { database: self.untyped(), choice }
     }
 
-    /// Carries out a plan of [`Undo::plan`], in transactions of up to 2,000 documents. The same
+    /// Carries out a plan of [`Undo::plan`], in transactions of about 2,000 documents. The same
     /// call continues one that was interrupted, and writes nothing twice.
     ///
     /// These are ordinary writes: documents get new versions and times, and the feed has them.
@@ -224,7 +208,9 @@ impl Undo {
     ///
     /// [`Error::FeedOff`], [`Error::FeedGap`], [`Error::AcrossClear`], [`Error::InvalidRequest`],
     /// [`Error::InvalidFeedToken`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
-    /// [`Error::NotReady`] if the retention has no room for the writes of the undo.
+    /// [`Error::NotReady`] if the retention has no room for the writes of the undo, or if the
+    /// expiry would delete all its documents again. [`Error::TransactionLimit`] if more documents
+    /// have exchanged unique values in one cycle than a transaction can write.
     pub fn plan(self) -> BoxFuture<'static, Result<UndoReport>> {
         let Undo { database, choice } = self;
         Box::pin(async move {
@@ -233,26 +219,10 @@ impl Undo {
 
             let plan = Plan { choice, end: source.end_of(&states) };
             let mut report = UndoReport { plan: plan.to_text(), ..UndoReport::default() };
-            let mut round =
-                Round { plan: &plan, writes: false, report: &mut report, has_met_unique: false };
-            round.run(source, &states).await?;
+            plan.reversal(source, &states).await?.preview(&mut report).await?;
             Ok(report)
         })
     }
-}
-
-/// Refuses an undo that would push its own changes out of the feed. It could not be continued.
-fn check_retention(states: &States, largest_shard_bytes: usize) -> Result<()> {
-    let needed = (largest_shard_bytes * states.len()) as u64;
-    if states.values().all(|state| needed <= state.settings.bytes) {
-        return Ok(());
-    }
-    let reason = format!(
-        "its own writes would push the old documents out of the feed; first raise the \
-         retention to at least {} MiB",
-        (needed + needed / 4).div_ceil(1 << 20)
-    );
-    Err(Error::NotReady { what: "this undo".into(), reason })
 }
 
 #[inline(never)]
@@ -264,31 +234,62 @@ fn apply<'a>(database: &'a Database, text: &'a str) -> BoxFuture<'a, Result<Undo
         plan.end.check_name(database.name())?;
 
         let mut report = UndoReport { plan: text.into(), ..UndoReport::default() };
-        loop {
-            let written = report.written();
-            let mut round =
-                Round { plan: &plan, writes: true, report: &mut report, has_met_unique: false };
-            let ran = match Source::open(database, None).await {
-                Ok((source, states)) => round.run(source, &states).await,
-                Err(error) => Err(error),
-            };
-            let has_met_unique = round.has_met_unique;
-            ran.map_err(|cause| match report.written() {
-                0 => cause,
-                changed => Error::PartlyDone { changed, cause: Box::new(cause) },
-            })?;
-
-            if !has_met_unique || report.written() == written {
-                report.unchanged = report.unchanged.saturating_sub(written);
-                return Ok(report);
-            }
-            report =
-                UndoReport { unchanged: 0, conflicts: 0, conflict_examples: Vec::new(), ..report };
+        let (source, states) = Source::open(database, None).await?;
+        match plan.reversal(source, &states).await?.apply(&mut report).await {
+            Ok(()) => Ok(report),
+            Err(cause) if report.written() == 0 => Err(cause),
+            Err(cause) => Err(Error::PartlyDone { changed: report.written(), cause: cause.into() }),
         }
     })
 }
 
 impl Plan {
+    /// Checks that the feed still has the changes, and finds them.
+    async fn reversal<'a>(
+        &'a self,
+        mut source: Source,
+        states: &'a States,
+    ) -> Result<Reversal<'a>> {
+        let Plan { choice, end } = self;
+        if source.end_of(states).feed != end.feed || states.len() != end.stamps.len() {
+            let reason =
+                "the plan is from before the feed was switched on, or from before a restore";
+            return Err(Error::FeedGap { reason: reason.into() });
+        }
+        let spans = match choice.change {
+            Some(change) => Span::all_from(&source, states, change).await?,
+            None => choice.since.spans(&source, states).await?,
+        };
+        if let Some(until) = &choice.until {
+            until.check(&source, states).await?;
+        }
+        // A directory that was put back from an older copy has other changes at these places.
+        for (shard, stamp) in states.keys().zip(&end.stamps) {
+            if spans.iter().any(|span| span.shard == *shard) {
+                source.page(*shard, *stamp, Wanted::Skip(Timestamp(0))).await?;
+            }
+        }
+
+        source.wanted = choice.document.clone().map_or(Wanted::All, Wanted::Document);
+        let end: SortedMap<_, _> = states.keys().copied().zip(end.stamps.iter().copied()).collect();
+        let last = end.clone();
+        let chosen = Box::new(move |shard: ShardId, event: &Event| {
+            let is_planned = event.change.map(|it| it.stamp) <= last.get(&shard).copied();
+            choice.has(states, shard, event).min(is_planned.into())
+        });
+        let definitions = source.database.definitions().await?;
+        Ok(Reversal {
+            source,
+            states,
+            spans,
+            chosen,
+            end,
+            is_atomic: choice.change.is_some(),
+            unique: UniqueKey::all(&mut definitions.iter()),
+            lifetime: Lifetime::among(&definitions),
+        })
+    }
+
     fn to_text(&self) -> String {
         let choice = match (&self.choice.since, &self.choice.until) {
             (Cut::Before(since), None) => self.choice.between(*since, None),
@@ -348,157 +349,6 @@ impl Choice<Cut> {
         let is_late = |until: &Cut| until.precedes(states, shard, event);
         let is_late = self.until.as_ref().map_or(Certainty::No, is_late);
         self.since.precedes(states, shard, event).min(!is_late).min(is_wanted.into())
-    }
-}
-
-impl Round<'_> {
-    async fn run(&mut self, mut source: Source, states: &States) -> Result<()> {
-        let Plan { choice, end } = self.plan;
-        if source.end_of(states).feed != end.feed || states.len() != end.stamps.len() {
-            let reason =
-                "the plan is from before the feed was switched on, or from before a restore";
-            return Err(Error::FeedGap { reason: reason.into() });
-        }
-        let spans = match choice.change {
-            Some(change) => Span::all_from(&source, states, change).await?,
-            None => choice.since.spans(&source, states).await?,
-        };
-        if let Some(until) = &choice.until {
-            until.check(&source, states).await?;
-        }
-        // A directory that was put back from an older copy has other changes at these places.
-        for (shard, stamp) in states.keys().zip(&end.stamps) {
-            if spans.iter().any(|span| span.shard == *shard) {
-                source.page(*shard, *stamp, Wanted::Skip(Timestamp(0))).await?;
-            }
-        }
-
-        source.wanted = choice.document.clone().map_or(Wanted::All, Wanted::Document);
-        let chosen = |shard: ShardId, event: &Event| {
-            let last = states.keys().zip(&end.stamps).find(|(known, _)| **known == shard);
-            let is_planned = event.change.map(|it| it.stamp) <= last.map(|(_, stamp)| *stamp);
-            choice.has(states, shard, event).min(is_planned.into())
-        };
-
-        let mut effects = NetEffects::new(&source, &spans, &chosen);
-        let mut batches = 0;
-        while let Some(mut batch) = effects.next_batch().await? {
-            while choice.change.is_some()
-                && let Some(more) = effects.next_batch().await?
-            {
-                batch.extend(more);
-            }
-            self.reverse(&source.database, &batch).await?;
-            batches += 1;
-        }
-        if !self.writes && batches > 1 && self.report.written() > 0 {
-            check_retention(states, effects.feed_bytes.values().copied().max().unwrap_or(0))?;
-        }
-        Ok(())
-    }
-
-    /// Reverses a batch. If a constraint refuses it, its halves are tried.
-    async fn reverse(&mut self, database: &Database, batch: &[Net]) -> Result<()> {
-        let is_whole = self.plan.choice.change.is_some();
-        let mut left = vec![batch];
-        while let Some(part) = left.pop() {
-            let planned = judge(part, part.iter().map(|net| net.last).collect(), is_whole);
-            if !self.writes || planned.iter().all(|(_, it)| !matches!(it, Verdict::Write(_))) {
-                self.report.add(planned);
-                continue;
-            }
-
-            let write = |within: Database, _: Transaction| write(within, part, is_whole);
-            match database.atomically(None, write).await {
-                Err(
-                    refusal @ (Error::UniqueViolation { .. }
-                    | Error::RuleViolated { .. }
-                    | Error::InvalidDocument { .. }),
-                ) => {
-                    if part.len() > 1 && !is_whole {
-                        let (first, second) = part.split_at(part.len() / 2);
-                        left.extend([second, first]);
-                    } else {
-                        self.has_met_unique |= matches!(refusal, Error::UniqueViolation { .. });
-                        let refused = |net| (net, Verdict::Conflict(refusal.to_string()));
-                        self.report.add(part.iter().map(refused).collect());
-                    }
-                }
-                written => self.report.add(written?),
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Decides about documents that are in these `present` states. If the batch `is_whole`, one
-/// conflict leaves out all writes.
-fn judge(batch: &[Net], present: Vec<Last>, is_whole: bool) -> Vec<(&Net, Verdict)> {
-    let verdict = |net: &Net, present: Last| match (&net.before, present.exists()) {
-        // Also if it is as it was before, because the change in doubt may have to stay.
-        _ if net.last.is_in_doubt => Verdict::Conflict(IN_DOUBT.into()),
-        (before, _) if present.has_fields_of(before.as_ref()) => Verdict::Unchanged,
-        (_, exists) if net.last.has_other_change || !present.is_same(net.last) => {
-            let done = if exists { "changed" } else { "deleted" };
-            Verdict::Conflict(format!("a later write has {done} it"))
-        }
-        (None, _) => Verdict::Write(UndoAction::Delete),
-        (Some(_), false) => Verdict::Write(UndoAction::Insert),
-        (Some(_), true) => Verdict::Write(UndoAction::Replace),
-    };
-    let mut all: Vec<_> =
-        batch.iter().zip(present).map(|(net, it)| (net, verdict(net, it))).collect();
-    if is_whole && all.iter().any(|(_, verdict)| matches!(verdict, Verdict::Conflict(_))) {
-        all.retain(|(_, verdict)| !matches!(verdict, Verdict::Write(_)));
-    }
-    all
-}
-
-/// Writes the old fields of a batch inside a transaction.
-async fn write(within: Database, batch: &[Net], is_whole: bool) -> Result<Vec<(&Net, Verdict)>> {
-    let ids: Vec<DocumentId> = batch.iter().map(|net| net.id.clone()).collect();
-    let present = within.get_many(&ids).await?.iter().map(|it| Last::of(it.as_ref())).collect();
-    let verdicts = judge(batch, present, is_whole);
-
-    let mut inserts = Vec::new();
-    for (Net { id, before, .. }, verdict) in &verdicts {
-        let Verdict::Write(action) = verdict else { continue };
-        match before.as_ref().map(|before| before.encoded().without_metadata()) {
-            None => within.delete_one(id).await.map(drop)?,
-            Some(fields) if *action == UndoAction::Insert => {
-                inserts.push((Some(id.clone()), fields));
-            }
-            Some(fields) => within.replace_encoded(id, fields).await.map(drop)?,
-        }
-    }
-    within.insert_encoded(inserts).await?.into_iter().try_for_each(|result| result.map(drop))?;
-    Ok(verdicts)
-}
-
-impl UndoReport {
-    fn written(&self) -> u64 {
-        self.inserted + self.replaced + self.deleted
-    }
-
-    fn add(&mut self, verdicts: Vec<(&Net, Verdict)>) {
-        for (Net { id, .. }, verdict) in verdicts {
-            *match verdict {
-                Verdict::Write(UndoAction::Insert) => &mut self.inserted,
-                Verdict::Write(UndoAction::Replace) => &mut self.replaced,
-                Verdict::Write(UndoAction::Delete) => &mut self.deleted,
-                Verdict::Unchanged => &mut self.unchanged,
-                Verdict::Conflict(_) => &mut self.conflicts,
-            } += 1;
-            match verdict {
-                Verdict::Write(action) if self.examples.len() < EXAMPLES => {
-                    self.examples.push((id.clone(), action));
-                }
-                Verdict::Conflict(reason) if self.conflict_examples.len() < CONFLICT_EXAMPLES => {
-                    self.conflict_examples.push((id.clone(), reason));
-                }
-                _ => {}
-            }
-        }
     }
 }
 

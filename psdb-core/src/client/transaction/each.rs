@@ -110,11 +110,13 @@ impl Transaction {
     }
 
     /// Writes different documents at one moment, so they can exchange unique values. Returns those
-    /// that stay as they are. These keep their values, which may refuse further ones.
+    /// that stay as they are. These keep their values, which may refuse further ones. With
+    /// `all_or_none`, a refusal takes back all writes.
     pub(crate) async fn overwrite_each(
         &self,
         database: &Database,
         documents: Vec<Overwrite>,
+        all_or_none: bool,
     ) -> Result<Vec<Refused>> {
         let _turn = self.turn().await?;
         let route = self.route(database).await?;
@@ -169,6 +171,9 @@ impl Transaction {
 
         if let Some((id, _)) = refused.first() {
             self.check_definitions(&route, id).await?;
+            for (id, _) in ids.into_iter().filter(|_| all_or_none) {
+                self.0.state.lock().take_back(&(route.info.id, id));
+            }
         }
         Ok(refused)
     }

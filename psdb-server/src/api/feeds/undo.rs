@@ -57,5 +57,6 @@ pub(super) fn report(report: UndoReport) -> v1::UndoReport {
         conflicts: report.conflicts,
         examples: report.examples.iter().map(example).collect(),
         conflict_examples: report.conflict_examples.iter().map(conflict).collect(),
+        note: report.note.unwrap_or_default(),
     }
 }
