@@ -372,11 +372,12 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "copy",
-        "copy into NAME at TIME|TOKEN",
+        "copy into NAME at TIME|TOKEN [--constraints]",
         "create a database with the documents that this one had at a time or a token",
         "The feed has to reach back to there. A TIME that is finer than a millisecond is refused \
          if the database has changed in that millisecond. A TOKEN, as from 'feed token', is \
-         exact. The copy has the ordinary indexes, and no constraints.\n\n  \
+         exact. The copy has the indexes. With --constraints it also has the unique indexes and \
+         the rules.\n\n  \
          copy into films-before at 10m ago",
     ),
     topic(

@@ -135,8 +135,22 @@ impl Feeds {
         self.call(py, async move |database, _| report(&database.apply_undo(&plan).await?))
     }
 
-    fn copy_at(&self, py: Python<'_>, time: Time, name: String) -> PyResult<Call> {
-        self.call(py, async move |it, now| Ok(it.copy_as_of(time.at(now)?, &name).await?.into()))
+    fn copy_at(
+        &self,
+        py: Python<'_>,
+        time: Time,
+        name: String,
+        constraints: bool,
+    ) -> PyResult<Call> {
+        self.call(py, async move |database, now| {
+            let place = time.at(now)?;
+            let documents = if constraints {
+                database.copy_with_constraints(place, &name).await?
+            } else {
+                database.copy_as_of(place, &name).await?
+            };
+            Ok(documents.into())
+        })
     }
 }
 

@@ -143,6 +143,7 @@ pub(crate) enum Command {
     Copy {
         name: String,
         time: String,
+        with_constraints: bool,
     },
     Import(Import),
     Export(Export),

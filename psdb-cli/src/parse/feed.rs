@@ -116,7 +116,8 @@ impl Parser<'_> {
         if !self.flag("at")? {
             return Err("'copy' needs 'at' and a time after the name".into());
         }
-        Ok(Command::Copy { name, time: self.time("at")? })
+        let time = self.time("at")?;
+        Ok(Command::Copy { name, time, with_constraints: self.flag("--constraints")? })
     }
 
     /// Takes the time or the token after `keyword`. `10m ago` needs no quotes.

@@ -81,14 +81,21 @@ impl Runner {
         Ok(())
     }
 
-    pub(super) async fn copy(&mut self, name: &str, time: &str) -> Done {
+    pub(super) async fn copy(&mut self, name: &str, time: &str, with_constraints: bool) -> Done {
         let source = self.current()?;
         let place = self.place(time).await?;
         let time = place.millisecond().map(|time| time.to_string());
         let database = self.client().database(&source);
         let stop = GracefulStop::begin();
+        let copy = async {
+            if with_constraints {
+                database.copy_with_constraints(place, name).await
+            } else {
+                database.copy_as_of(place, name).await
+            }
+        };
         let count = tokio::select! {
-            count = database.copy_as_of(place, name) => count?,
+            count = copy => count?,
             () = stop.asked() => {
                 self.wait_for_cleanup(name).await;
                 return Err(Failure::Interrupted);

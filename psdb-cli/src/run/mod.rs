@@ -219,7 +219,9 @@ impl Runner {
             Command::History { id } => self.history(&id).await,
             Command::Undo(undo) => return self.undo(undo).await,
             Command::ApplyUndo { plan } => self.apply_undo(&plan).await,
-            Command::Copy { name, time } => self.copy(&name, &time).await,
+            Command::Copy { name, time, with_constraints } => {
+                self.copy(&name, &time, with_constraints).await
+            }
             Command::Import(import) => self.import(&import).await,
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,

@@ -565,13 +565,14 @@ class Database(Generic[T]):
         text = plan["plan"] if isinstance(plan, Mapping) else plan
         return self._run(self._feeds().apply_undo(text))
 
-    def copy_at(self, time: Time, name: str) -> int:
+    def copy_at(self, time: Time, name: str, *, constraints: bool = False) -> int:
         """Creates the database `name` with the documents of a token or a time.
 
         Returns their number. Raises `InvalidArgument` if the time is the reading of a clock, and
-        the database has changed in the same millisecond.
+        the database has changed in the same millisecond. With `constraints`, the copy also gets
+        the unique indexes and the rules.
         """
-        return self._run(self._feeds().copy_at(moment(time), name))
+        return self._run(self._feeds().copy_at(moment(time), name, constraints))
 
     # Files
 

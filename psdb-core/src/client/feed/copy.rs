@@ -1,6 +1,9 @@
 //! Copies a database as it was at a time: first its present documents, then the old states of those
 //! that have changed since. All parts of a transaction have one time, so none is cut.
 //!
+//! The present documents need no snapshot, because the feed also has the changes during their scan.
+//! So a scan whose worker has stopped continues after its last document.
+//!
 //! Invariant: a copy writes to and deletes only the database that it has created. Another one may
 //! get the name meanwhile.
 
@@ -10,13 +13,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use siphasher::sip::SipHasher24;
 
-use super::net::{Net, NetEffects};
-use super::source::{Source, moment_lost};
+use super::net::{Certainty, Net, NetEffects};
+use super::source::{Source, States, moment_lost};
 use super::watch::next_piece;
 use super::{Event, FeedPlace};
 use crate::client::write::once::LongChange;
 use crate::client::{Client, Database, Document, Transaction};
-use crate::protocol::IndexDefinition;
+use crate::protocol::{Definition, FeedState, IndexDefinition};
+use crate::query::lambda;
 use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, Result, Timestamp, validate_database_name,
 };
@@ -24,6 +28,9 @@ use crate::types::{
 /// How long the creation and the deletion of a target may take at least. They go on after the
 /// timeout of their caller, so that no incomplete copy stays.
 const CLEANUP_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The pause before a scan continues on another worker.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Deletes a copy that is not complete, also when its future is dropped.
 struct Unfinished {
@@ -52,19 +59,36 @@ impl<T> Database<T> {
     ///
     /// Also [`Error::InvalidRequest`] if it is not known whether a change came before the time.
     pub async fn copy_as_of(&self, place: FeedPlace, name: &str) -> Result<u64> {
-        let database = self.untyped();
+        self.untyped().copy_once(place, name, false).await
+    }
+
+    /// As [`Database::copy_as_of`], and the copy also gets the present unique indexes and rules.
+    ///
+    /// # Errors
+    ///
+    /// Also [`Error::Duplicates`] and [`Error::Violators`], if the old documents break one.
+    pub async fn copy_with_constraints(&self, place: FeedPlace, name: &str) -> Result<u64> {
+        self.untyped().copy_once(place, name, true).await
+    }
+}
+
+impl Database {
+    async fn copy_once(&self, place: FeedPlace, name: &str, with_constraints: bool) -> Result<u64> {
         validate_database_name(name)?;
         let mut hasher = SipHasher24::new();
         place.hash(&mut hasher);
+        if with_constraints {
+            hasher.write(b"constraints");
+        }
         let asked = LongChange::Copy { place: hasher.finish(), name };
-        let copied = database.once(asked, copy(&database, place, name)).await?;
+        let copied = self.once(asked, copy(self, place, name, with_constraints)).await?;
         let Some((id, documents)) = copied else {
-            return Ok(database.sibling(name).stats().await.map_err(Error::unsettled)?.documents);
+            return Ok(self.sibling(name).stats().await.map_err(Error::unsettled)?.documents);
         };
 
         // The answer may be that of an earlier attempt, whose copy was deleted since.
-        if database.named().is_some()
-            && database.client().get_database(name).await.map_err(Error::unsettled)?.id != id
+        if self.named().is_some()
+            && self.client().get_database(name).await.map_err(Error::unsettled)?.id != id
         {
             return Err(Error::key_of_deleted_database(name));
         }
@@ -78,12 +102,15 @@ fn copy<'a>(
     database: &'a Database,
     place: FeedPlace,
     name: &'a str,
+    with_constraints: bool,
 ) -> BoxFuture<'a, Result<(DatabaseId, u64)>> {
     Box::pin(async move {
-        let (source, states, cluster_snapshot) = Source::at_moment(database).await?;
-        let (cut, spans) = place.for_copy(&source, &states).await?;
+        let (source, states, _) = Source::at_moment(database).await?;
+        let (cut, mut spans) = place.for_copy(&source, &states).await?;
         let client = database.client().without_key();
-        let indexes = distinct_indexes(&database.definitions().await?);
+        let mut constraints = database.definitions().await?;
+        let indexes = distinct_indexes(&constraints, with_constraints);
+        constraints.retain(|it| with_constraints && is_copied_constraint(it));
 
         // A task sees the end of the creation, also if this future gives up or is dropped.
         let creator = client.with_timeout(client.timeout().max(CLEANUP_TIMEOUT));
@@ -102,22 +129,27 @@ fn copy<'a>(
         let target = client.database(name).with_id(id);
 
         let fill = async {
-            let mut present = cluster_snapshot.database(database.name()).find_all().await?;
-            loop {
-                let documents = next_piece(&mut present).await?;
-                if documents.is_empty() {
-                    break;
-                }
-                store(&target, documents).await?;
+            copy_present(&source.database.with_id(source.id), &target).await?;
+            let later = states_after_scan(&source, &states).await?;
+            for (span, state) in spans.iter_mut().zip(later.values()) {
+                span.last = state.last();
             }
-            drop((present, cluster_snapshot));
 
-            let is_later = |shard, event: &Event| cut.precedes(&states, shard, event);
+            // A change during the scan is reversed whatever its time is: the scan may lack it.
+            let is_later = |shard, event: &Event| {
+                let last = states.get(&shard).map(FeedState::last);
+                let is_new = event.change.map(|it| it.stamp) > last;
+                cut.precedes(&states, shard, event).max(Certainty::from(is_new))
+            };
             let mut effects = NetEffects::new(&source, &spans, &is_later);
             while let Some(batch) = effects.next_batch(&|_| true).await? {
                 target.atomically(None, |within, _: Transaction| delete(within, &batch)).await?;
                 let old = batch.into_iter().filter_map(|net| net.before).collect();
                 store(&target, old).await?;
+            }
+
+            for constraint in &constraints {
+                target.establish(constraint).await?;
             }
 
             let documents = target.stats().await?.documents;
@@ -127,7 +159,7 @@ fn copy<'a>(
             Ok((id, documents))
         };
 
-        let filled = fill.await.map_err(moment_lost);
+        let filled = fill.await;
         let is_left = filled.is_err()
             && client.delete_by_id(name, id).await.is_err_and(|error| !error.is_not_found());
         if !is_left {
@@ -146,11 +178,73 @@ fn copy<'a>(
     })
 }
 
-/// The indexes among some definitions, none of them unique. Unique indexes with conditions can have
-/// the same fields, and count once.
-fn distinct_indexes(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {
+/// Copies the documents in the order of their ids.
+async fn copy_present(source: &Database, target: &Database) -> Result<()> {
+    let router = source.router();
+    let mut last: Option<DocumentId> = None;
+    let mut deadline = router.deadline(source.timeout());
+    loop {
+        let find = match &last {
+            None => source.find_all(),
+            Some(id) => source.find(lambda("lambda d: d['_id'] > id").bind("id", id.as_str())),
+        };
+        let failure = match find.await {
+            Err(failure) => failure,
+            Ok(mut present) => loop {
+                let documents = match next_piece(&mut present).await {
+                    Ok(documents) => documents,
+                    Err(failure) => break failure,
+                };
+                let Some(newest) = documents.last() else { return Ok(()) };
+                last = Some(newest.id().clone());
+                store(target, documents).await?;
+                deadline = router.deadline(source.timeout());
+            },
+        };
+
+        let failure = moment_lost(failure);
+        if !failure.is_unavailable() || router.has_passed(deadline) {
+            return Err(failure);
+        }
+        router.env().sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The states of the feed now, if it is the same one and nothing was cleared since `before`.
+async fn states_after_scan(source: &Source, before: &States) -> Result<States> {
+    let (again, states) = Source::open(&source.database, None).await?;
+    if again.end_of(&states).feed != source.end_of(before).feed {
+        return Err(Error::feed_replaced());
+    }
+    let is_cleared = |(before, now): (&FeedState, &FeedState)| {
+        (before.cleared != now.cleared).then_some(now.cleared.time)
+    };
+    let cleared = before.values().zip(states.values()).find_map(is_cleared);
+    match cleared {
+        Some(time) => Err(Error::AcrossClear { time }),
+        None => Ok(states),
+    }
+}
+
+/// Whether a definition is a unique index or a rule that holds.
+fn is_copied_constraint(definition: &IndexDefinition) -> bool {
+    matches!(
+        definition.meaning(),
+        Definition::Unique { pending: None, .. } | Definition::Rule { pending: None, .. }
+    )
+}
+
+/// The indexes that a copy is created with, none of them unique. Unique indexes with conditions can
+/// have the same fields, and count once.
+fn distinct_indexes(
+    definitions: &[IndexDefinition],
+    with_constraints: bool,
+) -> Vec<IndexDefinition> {
+    // These are added later, beside the other indexes on their fields.
+    let mut definitions = definitions.to_vec();
+    definitions.retain(|it| !with_constraints || it.condition().is_none());
     let mut distinct: Vec<IndexDefinition> = Vec::new();
-    for index in IndexDefinition::all_ordinary(definitions) {
+    for index in IndexDefinition::all_ordinary(&definitions) {
         if distinct.iter().all(|known| known.fields != index.fields) {
             distinct.push(index);
         }

@@ -30,7 +30,7 @@ pub(super) type States = SortedMap<ShardId, FeedState>;
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) database: Database,
-    id: DatabaseId,
+    pub(super) id: DatabaseId,
     feed: u64,
     pub(super) wanted: Wanted,
     /// Whether events say how a document relates to the filter.
@@ -85,8 +85,13 @@ impl Source {
             let request = shard_calls::FeedState { database: info.id }.into();
             let answers =
                 snapshot.cluster_snapshot().ask_all(&info.shards, &request, None, deadline).await;
+            let answers = match answers.map_err(moment_lost) {
+                // A replica is gone, and its state too.
+                Err(lost) if lost.is_unavailable() && !router.has_passed(deadline) => continue,
+                answers => answers?,
+            };
             let mut responses = Vec::new();
-            for answer in answers.map_err(moment_lost)? {
+            for answer in answers {
                 responses.push((answer.shard, answer.to::<shard_calls::FeedState>()?.response));
             }
             let (source, states) = Source::of(database, info.id, responses)?;

@@ -148,7 +148,15 @@ impl FeedService for Api {
         permit.admit(Operation::Query.need(&request.database)).await.map_err(failed)?;
 
         let place = place_in("at", &request.at, &client)?;
-        let copied = client.database(&request.database).copy_as_of(place, &request.to).await;
+        let database = client.database(&request.database);
+        let copy = async {
+            if request.with_constraints {
+                database.copy_with_constraints(place, &request.to).await
+            } else {
+                database.copy_as_of(place, &request.to).await
+            }
+        };
+        let copied = copy.await;
         let documents = copied.map_err(|error| match &error {
             Error::InvalidName { name, .. } if *name == request.to => failed_in(&error, "to"),
             Error::InvalidFeedToken { .. } => failed_in(&error, "at"),
