@@ -108,6 +108,19 @@ impl Permit {
         self.access.revoked(&self.bearer, need).await
     }
 
+    /// Runs `work`, and drops it as soon as the user may not do this any more.
+    pub(super) async fn unless_revoked<T>(
+        &self,
+        need: Need<'_>,
+        work: impl Future<Output = T>,
+    ) -> psdb::Result<T> {
+        tokio::select! {
+            biased;
+            refusal = self.revoked(need) => Err(refusal),
+            done = work => Ok(done),
+        }
+    }
+
     /// The user as the owner of transactions, if it may send requests now.
     pub(super) async fn owner(&self) -> psdb::Result<Owner> {
         self.access.owner(&self.bearer).await

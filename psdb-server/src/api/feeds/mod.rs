@@ -119,8 +119,12 @@ impl FeedService for Api {
         &self,
         request: Request<v1::PlanUndoRequest>,
     ) -> Answer<v1::PlanUndoResponse> {
+        let permit = self.permit(&request);
         let client = self.admit(&request).await?;
-        let report = undo::read(&client, request.into_inner())?.plan().await.map_err(failed)?;
+        let database = request.get_ref().database.clone();
+        let plan = undo::read(&client, request.into_inner())?.plan();
+        let report = permit.unless_revoked(Operation::PlanUndo.need(&database), plan).await;
+        let report = report.flatten().map_err(failed)?;
         Ok(Response::new(v1::PlanUndoResponse { report: Some(undo::report(report)) }))
     }
 
@@ -128,10 +132,13 @@ impl FeedService for Api {
         &self,
         request: Request<v1::ApplyUndoRequest>,
     ) -> Answer<v1::ApplyUndoResponse> {
+        let permit = self.permit(&request);
         let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let applied = client.database(&request.database).apply_undo(&request.plan).await;
-        let report = applied.map_err(|error| match error {
+        let (database, need) =
+            (client.database(&request.database), Operation::Undo.need(&request.database));
+        let applied = permit.unless_revoked(need, database.apply_undo(&request.plan)).await;
+        let report = applied.map_err(Error::unsettled).flatten().map_err(|error| match error {
             Error::InvalidFeedToken { .. } => failed_in(&error, "plan"),
             _ => failed(error),
         })?;
@@ -156,7 +163,10 @@ impl FeedService for Api {
                 database.copy_as_of(place, &request.to).await
             }
         };
-        let copied = copy.await;
+        // A copy that is dropped deletes its target.
+        let copy = permit.unless_revoked(Operation::CopyDatabase.need(&request.to), Box::pin(copy));
+        let copied = permit.unless_revoked(Operation::Query.need(&request.database), copy).await;
+        let copied = copied.flatten().flatten();
         let documents = copied.map_err(|error| match &error {
             Error::InvalidName { name, .. } if *name == request.to => failed_in(&error, "to"),
             Error::InvalidFeedToken { .. } => failed_in(&error, "at"),
