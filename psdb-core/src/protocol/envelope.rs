@@ -32,6 +32,7 @@ const BINDINGS: u64 = 1 << 1;
 const MAX_AGE: u64 = 1 << 2;
 const READ_FROM: u64 = 1 << 3;
 const FEED_POLL: u64 = 1 << 32;
+const FEED_SNAPSHOT: u64 = 1 << 33;
 /// The bits that a node has to know and this release does not.
 const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM);
 
@@ -59,6 +60,9 @@ pub struct RequestOptions {
     pub max_age: Option<Duration>,
     /// The state that a transaction or a snapshot reads.
     pub(crate) read_from: Option<ReadFrom>,
+    /// A hint that a query is the snapshot of a feed. Its pages are small, and unless it is strict,
+    /// it skips the documents on which its filter exceeds a limit.
+    pub(crate) is_feed_snapshot: bool,
 }
 
 /// The state of a shard for a read.
@@ -140,12 +144,14 @@ impl<R: Serialize> Serialize for Payload<'_, R> {
 
 /// Encodes an envelope whose request takes about `size_bytes`. `hints` are further bits.
 fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -> Bytes {
-    let RequestOptions { owner, bindings, max_age, read_from } = &envelope.options;
+    let RequestOptions { owner, bindings, max_age, read_from, is_feed_snapshot } =
+        &envelope.options;
     let present = [
         (OWNER, owner.is_some()),
         (BINDINGS, !bindings.is_empty()),
         (MAX_AGE, max_age.is_some()),
         (READ_FROM, read_from.is_some()),
+        (FEED_SNAPSHOT, *is_feed_snapshot),
     ];
     match present.iter().filter(|(_, is_set)| *is_set).fold(hints, |bits, (bit, _)| bits | bit) {
         0 => frame::encode_sized(frame::VERSION, &envelope.request, size_bytes),
@@ -173,6 +179,7 @@ fn decode<R: Nested + DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, Fra
         bindings: has(BINDINGS).then(|| take(rest)).transpose()?.unwrap_or_default(),
         max_age: has(MAX_AGE).then(|| take(rest)).transpose()?,
         read_from: has(READ_FROM).then(|| take(rest)).transpose()?,
+        is_feed_snapshot: has(FEED_SNAPSHOT),
     };
     Ok(R::unnest(Envelope { request, options }))
 }
@@ -240,6 +247,7 @@ mod tests {
                     bindings: if chosen & 2 == 0 { Bindings::default() } else { bindings },
                     max_age: (chosen & 4 != 0).then_some(Duration::from_secs(5)),
                     read_from: read_from.clone(),
+                    is_feed_snapshot: false,
                 };
                 let envelope = Envelope { request, options };
                 let nested = envelope.to_nested_frame();
@@ -259,7 +267,7 @@ mod tests {
             let payload = (MAX_AGE | bit, &request, age, "the value of a later option");
             ShardEnvelope::from_frame(&frame::encode_as(ENVELOPE_VERSION, &payload))
         };
-        assert_eq!(with(1 << 33).map(|it| it.options.max_age), Ok(Some(age)));
+        assert_eq!(with(1 << 34).map(|it| it.options.max_age), Ok(Some(age)));
         assert!(matches!(with(1 << 4), Err(FrameError::Payload(_))));
         assert!(matches!(with(1 << 31), Err(FrameError::Payload(_))));
     }

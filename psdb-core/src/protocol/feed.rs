@@ -17,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use super::{ReadFilter, SkippedDocuments};
 use crate::types::{DatabaseId, DocumentId, ShardId, Timestamp};
 
+/// A page of the snapshot of a feed ends with the document with which it has this many bytes.
+pub(crate) const SNAPSHOT_PAGE_BYTES: usize = 64 << 10;
+
 /// The place of a record in the feed of one shard. All parts of a transaction have the same stamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stamp {

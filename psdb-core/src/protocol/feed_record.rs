@@ -12,7 +12,7 @@
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::codec::EncodedDocument;
-use crate::query::{Meter, Program, Skipped};
+use crate::query::{Meter, Program, Skipped, id_of};
 use crate::types::{Error, Outcome, Result, ShardId, Timestamp};
 
 const CROSSES_DATABASES: u8 = 1 << 2;
@@ -58,7 +58,9 @@ impl Delta {
         let most_skipped = skipped.count + 1;
         for (document, misses) in self.documents.iter().zip(&mut self.misses) {
             *misses = match document {
-                Some(document) => !skipped.matches(Some(filter), document, meter)?,
+                Some(document) => !skipped
+                    .matches(Some(filter), document, meter)
+                    .map_err(|it| naming(it, document))?,
                 None => true,
             };
         }
@@ -151,6 +153,12 @@ impl FeedRecord {
         }
         Ok(deltas)
     }
+}
+
+/// The same error, with the id of the document if it is a limit.
+fn naming(error: Error, document: &EncodedDocument) -> Error {
+    let Error::QueryLimit { limit } = error else { return error };
+    Error::QueryLimit { limit: format!("{limit}, at document '{}'", id_of(document)) }
 }
 
 fn invalid(reason: impl std::fmt::Display) -> Error {

@@ -55,6 +55,7 @@ pub use constraint::{ConstraintRequest, ConstraintResponse};
 pub use definition::{Definition, DefinitionName, Pending};
 pub(crate) use envelope::ReadFrom;
 pub use envelope::{Envelope, RequestOptions, ShardEnvelope, is_feed_poll};
+pub(crate) use feed::SNAPSHOT_PAGE_BYTES;
 pub use feed::{
     Clearing, FeedOrder, FeedPage, FeedRequest, FeedSettings, FeedState, Stamp, Wanted,
 };

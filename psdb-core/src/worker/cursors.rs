@@ -54,8 +54,12 @@ const LAG_STEP: Duration = Duration::from_millis(10);
 
 /// The source of further pages.
 pub(super) enum Work {
-    /// The query, and the most bytes of results that it keeps.
-    Query(Box<Execution<DatabaseView>>, u64),
+    Query {
+        execution: Box<Execution<DatabaseView>>,
+        /// The most bytes of results that it keeps.
+        kept_bytes: u64,
+        page_bytes: usize,
+    },
     Pipeline(Box<PartRun<DatabaseView>>),
     Groups(Groups, Skipped),
     /// The documents of a backup that are not sent yet.
@@ -345,7 +349,7 @@ impl Work {
     /// The approximate size of the results that it keeps, in bytes.
     fn bytes(&self) -> u64 {
         match self {
-            Work::Query(_, bytes) => *bytes,
+            Work::Query { kept_bytes, .. } => *kept_bytes,
             Work::Pipeline(run) => run.kept_bytes(),
             Work::Groups(groups, _) => groups.bytes(),
             // They keep only their snapshots.

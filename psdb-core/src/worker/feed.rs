@@ -154,16 +154,19 @@ impl Feeds {
         filter: Option<&Program>,
     ) -> Result<FeedPage> {
         let (request, filter) = (request.clone(), filter.cloned());
-        let read = move |meter: &Meter| match state.feed(request.database)? {
-            Some(feed) => feed.page(state.trees(), &request, filter.as_ref(), meter),
+        let skips = matches!(&request.wanted, Wanted::Matching(filter) if !filter.strict);
+        let read = move |meter: Meter| match state.feed(request.database)? {
+            Some(feed) => {
+                feed.page(state.trees(), &request, filter.as_ref(), &meter.skipping_costly(skips))
+            }
             // The client knows the name.
             None => Err(Error::FeedOff { database: String::new() }),
         };
-        match run_fast(replica, || read(&Meter::brief())) {
+        match run_fast(replica, || read(Meter::brief())) {
             None | Some(Err(Error::QueryLimit { .. })) => {
                 let running = self.cursors.begin(self.env.random_u64(), shard)?;
                 let stop = running.stop();
-                self.cursors.in_turn(&running, move || read(&Meter::new(Some(stop)))).await
+                self.cursors.in_turn(&running, move || read(Meter::new(Some(stop)))).await
             }
             Some(page) => page,
         }

@@ -21,8 +21,8 @@ use super::long_poll::PendingAnswer;
 use super::service::Answer;
 use super::slow_queries::Described;
 use crate::protocol::{
-    Among, Envelope, GroupPage, GroupQuery, Page, Query, RecordPage, Row, Selection, ShardEnvelope,
-    ShardRequest, ShardResponse, SkippedDocuments,
+    Among, Envelope, GroupPage, GroupQuery, Page, Query, RecordPage, Row, SNAPSHOT_PAGE_BYTES,
+    Selection, ShardEnvelope, ShardRequest, ShardResponse, SkippedDocuments,
 };
 use crate::query::pipeline::PartRun;
 use crate::query::{
@@ -96,8 +96,8 @@ impl Core {
         let core = self.clone();
         self.answer_or_put_off(running.place(), timeout, async move {
             match work {
-                Work::Query(execution, bytes) => {
-                    core.page(running, move || Ok((execution, Some(bytes)))).await
+                Work::Query { execution, kept_bytes, page_bytes } => {
+                    core.page(running, page_bytes, move || Ok((execution, Some(kept_bytes)))).await
                 }
                 Work::Pipeline(run) => core.records(running, move || Ok(run)).await,
                 Work::Groups(groups, skipped) => core.groups(running, groups, skipped),
@@ -136,7 +136,7 @@ impl Core {
         let core = self.clone();
         let place = running.place();
         self.answer_or_put_off(place, timeout, async move {
-            core.compute_and_log(running, view, request, programs).await
+            core.compute_and_log(running, view, (request, options.is_feed_snapshot), programs).await
         })
         .await
     }
@@ -161,14 +161,14 @@ impl Core {
         &self,
         running: Running,
         view: DatabaseView,
-        request: ShardRequest,
+        (request, is_feed_snapshot): (ShardRequest, bool),
         programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
         let described =
             Described::of(&request, &programs).map(|described| (described, view.clone()));
         let shard = running.shard();
         let begun = self.env.instant();
-        let answer = self.compute(running, view, request, programs).await;
+        let answer = self.compute(running, view, (request, is_feed_snapshot), programs).await;
 
         let took = self.env.instant().elapsed_since(begun);
         if let Some((described, view)) = described
@@ -183,7 +183,7 @@ impl Core {
         &self,
         running: Running,
         view: DatabaseView,
-        request: ShardRequest,
+        (request, is_feed_snapshot): (ShardRequest, bool),
         programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
         let (meter, env) = (self.meter(&running), self.env.clone());
@@ -197,9 +197,11 @@ impl Core {
                     }
                     let after = query.after.map(|after| (after.key, after.id));
                     let execution = Execution::of(view, &asked).after(after).spilling(&env);
-                    Ok((Box::new(execution.metered(meter())), None))
+                    let meter = meter().skipping_costly(is_feed_snapshot && !query.strict);
+                    Ok((Box::new(execution.metered(meter)), None))
                 };
-                self.page(running, begin).await
+                let page_bytes = if is_feed_snapshot { SNAPSHOT_PAGE_BYTES } else { PAGE_BYTES };
+                self.page(running, page_bytes, begin).await
             }
             ShardRequest::Pipeline { part, explain, .. } => {
                 let programs = self.programs.clone();
@@ -258,11 +260,12 @@ impl Core {
     async fn page(
         &self,
         running: Running,
+        page_bytes: usize,
         execution: impl FnOnce() -> Result<SizedQuery> + Send + 'static,
     ) -> Answer<ShardResponse> {
         let work = move || {
             let (mut execution, known) = execution()?;
-            let results = execution.next_page(PAGE_RESULTS, PAGE_BYTES)?;
+            let results = execution.next_page(PAGE_RESULTS, page_bytes)?;
             // The size shrinks with every page. Counting it again each time would cost too much.
             let bytes = known.unwrap_or_else(|| execution.kept_bytes());
             Ok((results, execution, bytes))
@@ -273,7 +276,10 @@ impl Core {
         let cursor = if results.finished {
             None
         } else {
-            Some(self.cursors.keep(running, Work::Query(execution, bytes))?)
+            Some(
+                self.cursors
+                    .keep(running, Work::Query { execution, kept_bytes: bytes, page_bytes })?,
+            )
         };
         Ok(ShardResponse::Page(page(results, cursor)))
     }

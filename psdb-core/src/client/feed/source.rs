@@ -268,8 +268,9 @@ impl Source {
         };
 
         let programs = BoundPrograms::new(router.programs(), filter.bindings.clone());
-        let filter = programs.compile(Purpose::Filter, &filter.text)?;
+        let (skips, filter) = (!filter.strict, programs.compile(Purpose::Filter, &filter.text)?);
         let select = move |meter: Meter| {
+            let meter = meter.skipping_costly(skips);
             let mut kept = Vec::new();
             for mut delta in record.deltas(&|document| router.received(document))? {
                 if delta.test(&filter, &mut Skipped::default(), &meter)? {

@@ -194,7 +194,8 @@ impl Watch {
                 }
                 _ => documents.find_all(),
             };
-            let find = if self.is_strict { find.strict() } else { find };
+            let mut find = if self.is_strict { find.strict() } else { find };
+            find.is_feed_snapshot = true;
             snapshot = Some((find.await.map_err(moment_lost)?.without_rerun(), now));
         }
 

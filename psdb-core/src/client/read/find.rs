@@ -33,6 +33,8 @@ pub struct Find<T> {
     pub(crate) spec: QuerySpec,
     /// How old the results may be; `None` for a read from the leaders.
     pub(crate) max_age: Option<Duration>,
+    /// See [`crate::protocol::RequestOptions`].
+    pub(crate) is_feed_snapshot: bool,
 }
 
 /// A query as its [`QuerySpec`] describes it.
@@ -47,7 +49,12 @@ pub enum Search {
 
 impl<T: FromDocument> Find<T> {
     pub(crate) fn new(database: Database<T>, filter: Option<Lambda>) -> Find<T> {
-        Find { database, spec: QuerySpec { filter, ..QuerySpec::default() }, max_age: None }
+        Find {
+            database,
+            spec: QuerySpec { filter, ..QuerySpec::default() },
+            max_age: None,
+            is_feed_snapshot: false,
+        }
     }
 
     /// The same query on any replica whose state is at most `max_age` old.
@@ -129,8 +136,8 @@ impl<T: FromDocument> Find<T> {
     }
 
     pub(crate) fn untyped(self) -> Find<Document> {
-        let Find { database, spec, max_age } = self;
-        Find { database: database.into_untyped(), spec, max_age }
+        let Find { database, spec, max_age, is_feed_snapshot } = self;
+        Find { database: database.into_untyped(), spec, max_age, is_feed_snapshot }
     }
 
     /// Returns the plan of the query without running it: the steps of the client, and below them
@@ -259,7 +266,7 @@ impl Find<Document> {
     #[inline(never)]
     fn start(self, after: Option<After>, keeps_bytes: bool) -> Result<Started> {
         let lambdas = self.compile()?;
-        let Find { database, spec, max_age } = self;
+        let Find { database, spec, max_age, is_feed_snapshot } = self;
         let descending = spec.descending && spec.sort.is_some();
         let window = Window { descending, skip: spec.skip, limit: spec.limit };
         let parameter_bytes = spec.parameter_bytes();
@@ -280,7 +287,8 @@ impl Find<Document> {
             let more = own.as_ref().map_or(0, |own| own.after.len() as u64);
             let limit = query.limit.map(|limit| limit.saturating_add(more));
 
-            let asked = Asked { database, query, bindings, limit, max_age, window };
+            let asked =
+                Asked { database, query, bindings, limit, max_age, window, is_feed_snapshot };
             let mut merge = asked.run().await?;
             if own.is_none() {
                 merge.rerun_with(|| {
@@ -316,17 +324,19 @@ struct Asked {
     limit: Option<u64>,
     max_age: Option<Duration>,
     window: Window,
+    is_feed_snapshot: bool,
 }
 
 impl Asked {
     /// Requests the first page of all shards.
     async fn run(&self) -> Result<Merge> {
-        let Asked { database, query, bindings, limit, max_age, window } = self;
+        let Asked { database, query, bindings, limit, max_age, window, is_feed_snapshot } = self;
         let handle = QueryHandle::new(database.router().clone(), database.timeout());
         let asked = database.ask_all(*max_age, Some(&handle), |info| {
             let query =
                 Query { deny_full_scan: info.deny_full_scan, limit: *limit, ..query.clone() };
-            shard_calls::Find { database: info.id, handle: handle.number(), query }.bound(bindings)
+            let find = shard_calls::Find { database: info.id, handle: handle.number(), query };
+            find.bound(bindings).with(|options| options.is_feed_snapshot = *is_feed_snapshot)
         });
         let answers = asked.await?;
         let mut merge = Merge::new(database.router().clone(), database.timeout(), *window);

@@ -41,7 +41,7 @@ impl Nested for MasterRequest {
 
 impl Nested for ShardRequest {
     fn nest(Envelope { mut request, options }: Envelope<Self>) -> Self {
-        let RequestOptions { owner, bindings, max_age, read_from } = options;
+        let RequestOptions { owner, bindings, max_age, read_from, .. } = options;
         if !bindings.is_empty() {
             request = ShardRequest::Bound { bindings: bindings.into(), request: request.into() };
         }

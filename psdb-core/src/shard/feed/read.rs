@@ -18,6 +18,8 @@ use crate::types::{Error, PlantedBug, Result, is_planted};
 
 /// A page ends after the record with which this many bytes were looked at.
 const PAGE_BYTES: usize = 256 << 10;
+/// Or after the one with which its filter has taken this many steps.
+const PAGE_STEPS: u64 = 20_000_000;
 
 impl Feed {
     /// The answer to a request. `filter` is its compiled lambda.
@@ -41,7 +43,7 @@ impl Feed {
         let mark = self.proposed.iter().min().filter(|_| !is_planted(PlantedBug::FeedAboveMark));
         let low = key(*after, u32::MAX);
         let high = key(Stamp { count: mark.copied().unwrap_or(u64::MAX), tag: 0 }, 0);
-        let mut seen_bytes = 0;
+        let (mut seen_bytes, last_step) = (0, meter.spent() + PAGE_STEPS);
         for segment in segments.iter().filter(|segment| segment.last > *after && low < high) {
             let (low, high) = (Bound::Excluded(&low[..]), Bound::Excluded(&high[..]));
             let mut pieces = trees.range(&segment.tree, low, high, Direction::Ascending);
@@ -62,11 +64,15 @@ impl Feed {
                     Err(Error::LambdaRaised { .. }) if page.end > *after => {
                         return Ok(FeedPage { is_full: true, ..page });
                     }
+                    // A brief meter ends much earlier, and then the caller tries a full one.
+                    Err(Error::QueryLimit { .. }) if page.end > *after && meter.may_scan() => {
+                        return Ok(FeedPage { is_full: true, ..page });
+                    }
                     Err(error) => return Err(error),
                 }
 
                 page.end = stamp;
-                if seen_bytes >= PAGE_BYTES {
+                if seen_bytes >= PAGE_BYTES || meter.spent() >= last_step {
                     return Ok(FeedPage { is_full: true, ..page });
                 }
             }

@@ -50,6 +50,9 @@ pub struct Meter {
     cores: Cores,
     /// Whether times can only be compared and read, as in the indexes of levels below 4.
     has_earlier_times: bool,
+    /// Whether a filter skips a document that exceeds a limit. It does not after the query itself
+    /// has reached one, or was cancelled.
+    skips_costly: Cell<bool>,
 }
 
 impl Default for Meter {
@@ -72,6 +75,7 @@ impl Meter {
             cancelled,
             cores: Cores::ONE,
             has_earlier_times: false,
+            skips_costly: Cell::new(false),
         }
     }
 
@@ -80,6 +84,18 @@ impl Meter {
     #[doc(hidden)]
     pub fn with_cores(self, cores: Cores) -> Meter {
         Meter { cores, ..self }
+    }
+
+    /// Says whether a document on which a filter exceeds a limit is skipped, as after an exception.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn skipping_costly(self, skips: bool) -> Meter {
+        self.skips_costly.set(skips);
+        self
+    }
+
+    pub(crate) fn skips_costly(&self) -> bool {
+        self.skips_costly.get()
     }
 
     /// Says whether times can only be compared and read, as in the indexes of levels below 4.
@@ -97,7 +113,8 @@ impl Meter {
     }
 
     /// Whether the query may read any number of documents.
-    pub(crate) fn may_scan(&self) -> bool {
+    #[doc(hidden)]
+    pub fn may_scan(&self) -> bool {
         self.max_documents == u64::MAX
     }
 
@@ -106,8 +123,10 @@ impl Meter {
     pub(crate) fn for_parts(&self) -> impl Fn() -> Meter + Sync + use<> {
         let (cancelled, fuel, steps) =
             (self.cancelled.clone(), self.document_fuel, self.query_steps.get());
+        let skips = self.skips_costly();
         move || {
-            let meter = Meter::new(cancelled.clone()).with_document_fuel(fuel);
+            let meter =
+                Meter::new(cancelled.clone()).with_document_fuel(fuel).skipping_costly(skips);
             meter.query_steps.set(steps);
             meter
         }
@@ -235,6 +254,7 @@ impl Meter {
     #[cold]
     fn refill(&self, steps: u64) -> Eval<()> {
         if self.cancelled.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) {
+            self.skips_costly.set(false);
             return Err(EvalError::Limit(CANCELLED.into()));
         }
 
@@ -245,7 +265,10 @@ impl Meter {
             let message = format!("one document took more than {} steps", self.document_fuel);
             return Err(EvalError::Limit(message));
         };
-        let query = self.query_steps.get().checked_sub(needed).ok_or_else(out_of_steps)?;
+        let Some(query) = self.query_steps.get().checked_sub(needed) else {
+            self.skips_costly.set(false);
+            return Err(out_of_steps());
+        };
 
         self.document_steps.set(document);
         self.query_steps.set(query);

@@ -172,7 +172,7 @@ impl Skipped {
         Skipped { strict, ..Skipped::default() }
     }
 
-    fn add(&mut self, document: ObjectRef<'_>, raised: &crate::query::PyError) {
+    fn add(&mut self, document: ObjectRef<'_>, raised: &dyn std::fmt::Display) {
         self.count += 1;
         let id = id_of(document);
         if self.first.as_ref().is_none_or(|(first, _)| id < first.as_str()) {
@@ -220,6 +220,10 @@ impl Skipped {
         let document = document.into();
         match filter.matches_within(document, meter) {
             Ok(matches) => Ok(matches),
+            Err(EvalError::Limit(limit)) if meter.skips_costly() => {
+                self.add(document, &format_args!("QueryLimit: {limit}"));
+                Ok(false)
+            }
             failed => Ok(self.value(document, failed)?.unwrap_or(false)),
         }
     }
