@@ -13,6 +13,8 @@ use crate::types::{Error, Result, Timestamp};
 
 /// The key of the checksum. Another layout of tokens gets another key.
 const TOKEN: [u8; 16] = *b"psdb feed token1";
+/// The same for a token that is followed by the value of `now`.
+const TOKEN_WITH_NOW: [u8; 16] = *b"psdb feed token2";
 /// The longest text.
 const TEXT_BYTES: usize = 256 << 10;
 /// The first letter. Without it a text could begin with `-`, like an option.
@@ -29,11 +31,15 @@ pub(super) struct Token {
     pub(super) since: Option<(Timestamp, Vec<u64>)>,
     /// In the order of the database's shards.
     pub(super) stamps: Vec<Stamp>,
+    /// The value of `now` in the filter of a reader that has a snapshot. With another value, the
+    /// reader would miss the changes of documents that match only the first.
+    #[serde(skip)]
+    pub(super) now: Option<Timestamp>,
 }
 
 impl Token {
     pub(super) fn new(database: &str, feed: u64, stamps: Vec<Stamp>) -> Token {
-        Token { name: hash(database), feed, since: None, stamps }
+        Token { name: hash(database), feed, since: None, stamps, now: None }
     }
 
     /// Whether a record of the n-th shard is from before the time at which the reader has begun.
@@ -56,11 +62,18 @@ impl Token {
     }
 
     pub(super) fn to_text(&self) -> String {
-        seal(TOKEN, self)
+        match self.now {
+            None => seal(TOKEN, self),
+            Some(now) => seal(TOKEN_WITH_NOW, &(self, now)),
+        }
     }
 
     pub(super) fn from_text(text: &str) -> Result<Token> {
-        open(TOKEN, text).ok_or_else(|| Error::InvalidFeedToken {
+        let with_now = || {
+            let (token, now) = open(TOKEN_WITH_NOW, text)?;
+            Some(Token { now: Some(now), ..token })
+        };
+        open(TOKEN, text).or_else(with_now).ok_or_else(|| Error::InvalidFeedToken {
             reason: "no feed has returned it, or it was changed; without the right one, watch \
                      again with a snapshot"
                 .into(),

@@ -16,7 +16,7 @@ use crate::client::{Cursor, Database, Document};
 use crate::protocol::{ReadFilter, SkippedDocuments, Wanted};
 use crate::query::{Arguments, Lambda, Purpose};
 use crate::sorted::SortedSet;
-use crate::types::{Error, Result, ShardId, Timestamp};
+use crate::types::{Error, Feature, GroupId, Result, ShardId, Timestamp};
 
 /// A piece of a snapshot ends with the document with which it has this many bytes.
 const PIECE_BYTES: usize = 256 << 10;
@@ -121,7 +121,8 @@ impl Watch {
         Watch { is_strict: true, ..self }
     }
 
-    /// Begins after a token of this database, from any client and with any filter.
+    /// Begins after a token of this database, from any client and with any filter. The token of a
+    /// live query or a snapshot keeps the value of `now`.
     pub fn after(self, token: impl Into<String>) -> Watch {
         Watch { start: Start::After(token.into()), ..self }
     }
@@ -148,11 +149,21 @@ impl Watch {
     }
 
     async fn run(mut self) -> Result<Feed> {
-        let wanted = self.compile()?;
-        let reader = match &self.start {
-            Start::After(token) => self.resume(Token::from_text(token)?, &wanted).await?,
-            _ => self.begin(wanted).await?,
+        let resumed = match &self.start {
+            Start::After(token) => Some(Token::from_text(token)?),
+            _ => None,
         };
+        let now = resumed.as_ref().and_then(|token| token.now);
+        let now = now.unwrap_or_else(|| self.database.router().env().now());
+        let wanted = self.compile(now)?;
+        let keeps_now = self.keeps_now(&wanted).await?;
+        let mut reader = match resumed {
+            Some(token) => self.resume(token, &wanted).await?,
+            None => self.begin(wanted).await?,
+        };
+        if keeps_now {
+            reader.merge.token.now = Some(now);
+        }
 
         let token = reader.snapshot.is_none().then(|| reader.merge.token.clone());
         let batches = stream::unfold(Some(Box::new(reader)), |reader| async move {
@@ -165,14 +176,25 @@ impl Watch {
         Ok(Feed { batches: batches.fuse().boxed(), token, skipped: SkippedDocuments::default() })
     }
 
-    fn compile(&mut self) -> Result<Wanted> {
+    fn compile(&mut self, now: Timestamp) -> Result<Wanted> {
         let Some(filter) = self.filter.take() else { return Ok(Wanted::All) };
         let router = self.database.router();
         let mut arguments = Arguments::default();
         let text = arguments.take(Purpose::Filter, filter);
         let texts = [Some(text.as_str()), None, None];
-        let bindings = arguments.check(router.programs(), texts, router.env().now())?;
+        let bindings = arguments.check(router.programs(), texts, now)?;
         Ok(Wanted::Matching(ReadFilter { text, bindings, strict: self.is_strict }))
+    }
+
+    /// Whether its tokens get the value of `now`. An older node could not read them.
+    async fn keeps_now(&self, wanted: &Wanted) -> Result<bool> {
+        let uses_now = matches!(wanted, Wanted::Matching(filter) if filter.bindings.uses_now());
+        if !uses_now || !(self.is_live || matches!(self.start, Start::Snapshot)) {
+            return Ok(false);
+        }
+        let router = self.database.router();
+        let deadline = router.deadline(self.database.timeout());
+        router.supports(GroupId::METADATA, Feature::TokensWithNow, deadline).await
     }
 
     async fn begin(&self, wanted: Wanted) -> Result<Reader> {

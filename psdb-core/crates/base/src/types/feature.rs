@@ -42,6 +42,8 @@ pub enum Feature {
     ShardRecovery,
     /// A record of a feed says whether its transaction has also written to other databases.
     CrossDatabaseMarks,
+    /// A token of a feed can have the value of `now`.
+    TokensWithNow,
 }
 
 impl Feature {
@@ -61,7 +63,8 @@ impl Feature {
             | Feature::ClockJumps
             | Feature::Envelopes
             | Feature::ShardRecovery
-            | Feature::CrossDatabaseMarks => 5,
+            | Feature::CrossDatabaseMarks
+            | Feature::TokensWithNow => 5,
         }
     }
 
