@@ -14,8 +14,8 @@ use futures_util::future::BoxFuture;
 use siphasher::sip::SipHasher24;
 
 use super::net::{Certainty, Net, NetEffects};
+use super::reader::next_piece;
 use super::source::{Source, States, moment_lost};
-use super::watch::next_piece;
 use super::{Event, FeedPlace};
 use crate::client::write::once::LongChange;
 use crate::client::{Client, Database, Document, Transaction};

@@ -21,25 +21,30 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::try_join_all;
 
 use super::FeedBatch;
 use super::source::Source;
 use super::token::Token;
 use crate::client::route::feed_poll::{FeedPoll, Polled};
+use crate::client::route::reader_memory::Reservation;
 use crate::env::{Env, Instant};
-use crate::protocol::{Cause, FeedRecord, SkippedDocuments, Stamp};
-use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
+use crate::protocol::{Cause, FeedPage, FeedRecord, SkippedDocuments, Stamp};
+use crate::types::{PlantedBug, Result, ShardId, is_planted};
 
 /// How long a shard waits for records, and the least time between two batches without events.
 const WAIT: Duration = Duration::from_secs(1);
+/// A batch with more bytes needs a reservation.
+const SMALL_BATCH_BYTES: usize = 256 << 10;
 
 /// A reader of all shards.
 pub(super) struct Merge {
     source: Source,
     lanes: Vec<Lane>,
-    pub(super) token: Token,
+    token: Token,
+    /// What the filter has skipped since this was last taken.
     pub(super) skipped: SkippedDocuments,
+    /// The memory of the last batch, if that is large.
+    pub(super) reserved: Option<Reservation>,
     /// When the last batch was returned.
     returned: Instant,
     /// Whether the token has changed since then.
@@ -54,32 +59,31 @@ struct Lane {
     passed: usize,
     /// The next record; `None` after the last one of the page.
     head: Option<(Stamp, FeedRecord)>,
+    /// Whether the other lanes wait for its first page.
+    is_awaited: bool,
     /// The request for the next page.
     next: FeedPoll,
 }
 
 impl Merge {
-    /// Reads the first page of each shard, so a token that is not valid fails here.
-    pub(super) async fn start(source: Source, shards: &[ShardId], token: Token) -> Result<Merge> {
-        let places = shards.iter().zip(&token.stamps);
-        let polls = places.map(|(shard, stamp)| poll(&source, *shard, *stamp, Duration::ZERO));
-        let pages = try_join_all(polls.collect::<Vec<_>>()).await?;
-        // The shards come first, because they tell if the route is outdated.
-        if shards.len() != token.stamps.len() {
-            return Err(Error::feed_replaced());
-        }
-
-        let lanes = shards.iter().zip(pages).map(|(shard, page)| Lane::new(&source, *shard, page));
-        let mut merge = Merge {
-            lanes: lanes.collect(),
-            returned: source.database.router().env().instant(),
+    /// Begins to ask the shards for their records after a token. If it `awaits_all`, the first
+    /// batch is the earliest of all shards.
+    pub(super) fn new(source: Source, shards: &[ShardId], token: Token, awaits_all: bool) -> Merge {
+        let router = source.database.router();
+        let now = router.env().instant();
+        let lane = |(shard, stamp): (&ShardId, &Stamp)| {
+            let empty = FeedPage { end: *stamp, ..FeedPage::default() };
+            Lane::new(&source, *shard, router.polled(empty, now), awaits_all)
+        };
+        Merge {
+            lanes: shards.iter().zip(&token.stamps).map(lane).collect(),
+            returned: now,
             source,
             token,
             skipped: SkippedDocuments::default(),
+            reserved: None,
             has_advanced: false,
-        };
-        (0..shards.len()).try_for_each(|lane| merge.begin_page(lane))?;
-        Ok(merge)
+        }
     }
 
     /// Waits for the next batch.
@@ -88,6 +92,8 @@ impl Merge {
         loop {
             if let Some(lanes) = self.choose() {
                 let count = self.count_wanted(&lanes);
+                self.reserved = None;
+                self.reserved = self.reserve(&lanes[..count]).await?;
                 for lane in &lanes[..count] {
                     let Lane { shard, polled, passed, .. } = &self.lanes[*lane];
                     self.source.unpack(*shard, &polled.page.records[*passed], &mut events).await?;
@@ -110,8 +116,23 @@ impl Merge {
         }
     }
 
+    /// Reserves the memory for the next records of these lanes, if they are large.
+    async fn reserve(&self, lanes: &[usize]) -> Result<Option<Reservation>> {
+        let mut bytes = 0;
+        for Lane { polled, passed, .. } in lanes.iter().map(|lane| &self.lanes[*lane]) {
+            bytes += FeedRecord::length(&polled.page.records[*passed].1)?;
+        }
+        if bytes <= SMALL_BATCH_BYTES {
+            return Ok(None);
+        }
+        Box::pin(self.source.reserve(bytes)).await.map(Some)
+    }
+
     /// The lanes whose next records go together: the earliest ones that can go.
     fn choose(&self) -> Option<Vec<usize>> {
+        if self.lanes.iter().any(|lane| lane.is_awaited) {
+            return None;
+        }
         let mut chosen = None;
         for (number, lane) in self.lanes.iter().enumerate() {
             let Some((stamp, record)) = &lane.head else { continue };
@@ -188,8 +209,9 @@ impl Merge {
             }
             match lane.next.poll_unpin(context) {
                 Poll::Pending => continue,
-                Poll::Ready(Ok(page)) => *lane = Lane::new(&self.source, lane.shard, page),
+                Poll::Ready(Ok(page)) => *lane = Lane::new(&self.source, lane.shard, page, false),
                 Poll::Ready(Err(error)) => {
+                    lane.is_awaited = false;
                     lane.next = poll(&self.source, lane.shard, lane.polled.page.end, WAIT);
                     return Poll::Ready(Err(self.source.named(error)));
                 }
@@ -229,9 +251,10 @@ impl Merge {
 }
 
 impl Lane {
-    fn new(source: &Source, shard: ShardId, polled: Arc<Polled>) -> Lane {
-        let next = poll(source, shard, polled.page.end, WAIT);
-        Lane { shard, polled, passed: 0, head: None, next }
+    fn new(source: &Source, shard: ShardId, polled: Arc<Polled>, is_awaited: bool) -> Lane {
+        let wait = if is_awaited { Duration::ZERO } else { WAIT };
+        let next = poll(source, shard, polled.page.end, wait);
+        Lane { shard, polled, passed: 0, head: None, is_awaited, next }
     }
 }
 

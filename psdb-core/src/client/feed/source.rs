@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use super::token::Token;
 use super::{ChangeId, Event, EventKind};
 use crate::client::database::shard_of;
+use crate::client::route::reader_memory::Reservation;
 use crate::client::{Database, Document, FromDocument as _, Snapshot};
 use crate::protocol::{
     Cause, Delta, FeedPage, FeedRecord, FeedRequest, FeedState, Stamp, Wanted, shard_calls,
@@ -135,6 +136,12 @@ impl Source {
 
     pub(super) fn request(&self, stamp: Stamp, wanted: Wanted, wait: Duration) -> FeedRequest {
         FeedRequest { database: self.id, feed: self.feed, stamp, wanted, wait }
+    }
+
+    /// Waits until this reader may take this many bytes.
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<Reservation> {
+        let router = self.database.router();
+        router.reader_memory.reserve(router.env(), bytes, self.database.timeout()).await
     }
 
     /// The error of a shard, with the name of the database.

@@ -24,7 +24,7 @@ const PREFIX: char = 'f';
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Token {
     /// The hash of the name of the database.
-    name: u32,
+    pub(super) name: u32,
     pub(super) feed: u64,
     /// For a reader that has begun at a time: that time, and the last count of each shard when it
     /// began. Records are not sorted by time, so up to there it has to leave out earlier ones.

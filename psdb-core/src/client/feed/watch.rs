@@ -1,25 +1,21 @@
-//! Follows a feed: from now, from a token, from a time, or from a snapshot.
+//! Begins to follow a feed: from now, from a token, from a time, or from a snapshot.
+//!
+//! **See also:** `reader`, which returns the batches.
 
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
+use futures_util::future::{BoxFuture, try_join_all};
 
-use super::merge::Merge;
+use super::FeedPlace;
 use super::place::Place;
+use super::reader::{Feed, SnapshotScan};
 use super::source::{Source, States, moment_lost};
 use super::token::Token;
-use super::{Event, EventKind, FeedBatch, FeedPlace};
-use crate::client::{Cursor, Database, Document};
-use crate::protocol::{ReadFilter, SkippedDocuments, Wanted};
+use crate::client::Database;
+use crate::protocol::{ReadFilter, SNAPSHOT_PAGE_BYTES, Stamp, Wanted, shard_calls};
 use crate::query::{Arguments, Lambda, Purpose};
 use crate::sorted::SortedSet;
 use crate::types::{Error, Feature, GroupId, Result, ShardId, Timestamp};
-
-/// A piece of a snapshot ends with the document with which it has this many bytes.
-const PIECE_BYTES: usize = 256 << 10;
 
 /// A feed about to be followed; await it.
 #[must_use = "a feed begins when this is awaited"]
@@ -36,23 +32,6 @@ enum Start {
     After(String),
     Since(Timestamp),
     Snapshot,
-}
-
-/// The changes of a database, as a [`Stream`] without an end.
-///
-/// After an error for which [`Error::is_retryable`] is true, it goes on where it was. It ends after
-/// any other error, and after an error inside its snapshot.
-pub struct Feed {
-    batches: BoxStream<'static, (Result<FeedBatch>, SkippedDocuments)>,
-    token: Option<Token>,
-    skipped: SkippedDocuments,
-}
-
-/// What a feed reads from.
-struct Reader {
-    /// The documents that come first, and their time.
-    snapshot: Option<(Cursor<Document>, Timestamp)>,
-    merge: Merge,
 }
 
 impl<T> Database<T> {
@@ -157,23 +136,11 @@ impl Watch {
         let now = now.unwrap_or_else(|| self.database.router().env().now());
         let wanted = self.compile(now)?;
         let keeps_now = self.keeps_now(&wanted).await?;
-        let mut reader = match resumed {
-            Some(token) => self.resume(token, &wanted).await?,
-            None => self.begin(wanted).await?,
-        };
-        if keeps_now {
-            reader.merge.token.now = Some(now);
+        let now = keeps_now.then_some(now);
+        match resumed {
+            Some(token) => self.resume(Token { now: token.now.or(now), ..token }, &wanted).await,
+            None => self.begin(wanted, now).await,
         }
-
-        let token = reader.snapshot.is_none().then(|| reader.merge.token.clone());
-        let batches = stream::unfold(Some(Box::new(reader)), |reader| async move {
-            let mut reader = reader?;
-            let batch = reader.next().await;
-            let is_final = |error: &Error| !error.is_retryable() || reader.snapshot.is_some();
-            let goes_on = !batch.as_ref().is_err_and(is_final);
-            Some(((batch, reader.merge.skipped.clone()), goes_on.then_some(reader)))
-        });
-        Ok(Feed { batches: batches.fuse().boxed(), token, skipped: SkippedDocuments::default() })
     }
 
     fn compile(&mut self, now: Timestamp) -> Result<Wanted> {
@@ -197,10 +164,10 @@ impl Watch {
         router.supports(GroupId::METADATA, Feature::TokensWithNow, deadline).await
     }
 
-    async fn begin(&self, wanted: Wanted) -> Result<Reader> {
+    async fn begin(&self, wanted: Wanted, now: Option<Timestamp>) -> Result<Feed> {
         let (mut source, states, cluster_snapshot) = Source::at_moment(&self.database).await?;
-        let mut token = source.end_of(&states);
-        let now = self.database.router().env().now();
+        let mut token = Token { now, ..source.end_of(&states) };
+        let time = self.database.router().env().now();
         if let Start::Since(time) = self.start {
             let time = outside_clearings(&states, time);
             token.stamps = source.locate(&states, time).await?;
@@ -218,33 +185,44 @@ impl Watch {
             };
             let mut find = if self.is_strict { find.strict() } else { find };
             find.is_feed_snapshot = true;
-            snapshot = Some((find.await.map_err(moment_lost)?.without_rerun(), now));
+            // Each shard has a page here, and the next one is on its way.
+            let reserved = source.reserve(2 * SNAPSHOT_PAGE_BYTES * states.len()).await?;
+            let cursor = find.await.map_err(moment_lost)?.without_rerun();
+            snapshot = Some(SnapshotScan { cursor, time, reserved });
         }
 
         source.wanted = wanted;
         source.is_live = self.is_live;
-        let shards: Vec<ShardId> = states.into_keys().collect();
-        let merge = Merge::start(source.clone(), &shards, token).await;
-        Ok(Reader { snapshot, merge: merge.map_err(|error| source.named(error))? })
+        Ok(Feed::new(source, states.into_keys().collect(), token, snapshot))
     }
 
-    async fn resume(&self, token: Token, wanted: &Wanted) -> Result<Reader> {
+    async fn resume(&self, token: Token, wanted: &Wanted) -> Result<Feed> {
         let (database, token) = (&self.database, &token);
         database.check_feeds()?;
         token.check_name(database.name())?;
         let deadline = database.router().deadline(database.timeout());
-        let merge = database.router().with_route(database.name(), deadline, |route| async move {
+        let resumed = database.router().with_route(database.name(), deadline, |route| async move {
             let mut source = Source::new(database, route.info.id, token.feed);
             source.wanted = wanted.clone();
             source.is_live = self.is_live;
             let shards: SortedSet<ShardId> = route.info.shards.iter().copied().collect();
             let shards: Vec<ShardId> = shards.iter().copied().collect();
-            match Merge::start(source.clone(), &shards, token.clone()).await {
+
+            // Each shard checks the token. They come first, because they tell if the route is old.
+            let check = |(shard, stamp): (&ShardId, &Stamp)| {
+                let request = source.request(*stamp, Wanted::Skip(Timestamp(0)), Duration::ZERO);
+                let call = shard_calls::ReadFeed { request: request.into() };
+                database.router().ask_shard(*shard, call, deadline)
+            };
+            let checks: Vec<_> = shards.iter().zip(&token.stamps).map(check).collect();
+            match try_join_all(checks).await {
                 Err(off @ Error::FeedOff { .. }) => Err(source.named(off)),
-                started => started,
+                Err(error) => Err(error.not_applied()),
+                Ok(_) if shards.len() != token.stamps.len() => Err(Error::feed_replaced()),
+                Ok(_) => Ok(Feed::new(source, shards, token.clone(), None)),
             }
         });
-        Ok(Reader { snapshot: None, merge: merge.await? })
+        resumed.await
     }
 }
 
@@ -254,26 +232,6 @@ impl IntoFuture for Watch {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
-    }
-}
-
-impl Reader {
-    async fn next(&mut self) -> Result<FeedBatch> {
-        let Some((cursor, time)) = &mut self.snapshot else { return self.merge.next().await };
-        let documents = Box::pin(next_piece(cursor)).await?;
-        if documents.is_empty() {
-            let events = vec![Event::bare(EventKind::Ready, *time)];
-            self.merge.skipped.add(cursor.skipped());
-            self.snapshot = None;
-            return Ok(FeedBatch { events, token: Some(self.merge.token.clone()) });
-        }
-
-        let event = |document: Document| Event {
-            id: Some(document.id().clone()),
-            after: Some(document),
-            ..Event::bare(EventKind::Snapshot, *time)
-        };
-        Ok(FeedBatch { events: documents.into_iter().map(event).collect(), token: None })
     }
 }
 
@@ -294,56 +252,5 @@ fn outside_clearings(states: &States, mut time: Timestamp) -> Timestamp {
             Some(begun) if begun < time => time = begun,
             _ => return time,
         }
-    }
-}
-
-/// The next documents of a snapshot; none at its end.
-pub(super) async fn next_piece(cursor: &mut Cursor<Document>) -> Result<Vec<Document>> {
-    let mut documents = Vec::new();
-    let mut bytes = 0;
-    while bytes < PIECE_BYTES
-        && let Some(document) = cursor.next().await.transpose()?
-    {
-        bytes += document.encoded().bytes().len();
-        documents.push(document);
-    }
-    Ok(documents)
-}
-
-impl Feed {
-    /// Waits for the next batch. If the future is dropped, no batch is lost.
-    pub async fn next(&mut self) -> Option<Result<FeedBatch>> {
-        StreamExt::next(self).await
-    }
-
-    /// The place after the last batch, or of the start; `None` until a snapshot is complete.
-    pub fn token(&self) -> Option<String> {
-        self.token.as_ref().map(Token::to_text)
-    }
-
-    /// The changes and documents on which the filter has raised so far.
-    pub fn skipped(&self) -> SkippedDocuments {
-        self.skipped.clone()
-    }
-}
-
-impl Stream for Feed {
-    type Item = Result<FeedBatch>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Some((batch, skipped)) = ready!(self.batches.poll_next_unpin(context)) else {
-            return Poll::Ready(None);
-        };
-        self.skipped = skipped;
-        if let Ok(batch) = &batch {
-            self.token.clone_from(&batch.token);
-        }
-        Poll::Ready(Some(batch))
-    }
-}
-
-impl std::fmt::Debug for Feed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Feed").field("token", &self.token()).finish_non_exhaustive()
     }
 }

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 
+use super::reader_memory::PageCharge;
 use super::router::RouterCore;
 use crate::codec::frame;
 use crate::env::Instant;
@@ -27,6 +29,7 @@ pub(crate) struct Polled {
     pub(crate) page: FeedPage,
     pub(crate) asked: Instant,
     pub(crate) received: Instant,
+    _charge: PageCharge,
 }
 
 type Answer = BoxFuture<'static, Result<Arc<Polled>>>;
@@ -72,7 +75,7 @@ impl RouterCore {
             let asked = router.env().instant();
             let page = router.feed_page(shard, request, timeout).await;
             done.store(true, Ordering::SeqCst);
-            Ok(Arc::new(Polled { page: page?, asked, received: router.env().instant() }))
+            Ok(router.polled(page?, asked))
         });
         let stopped = move |_| {
             let (what, reason) = (format!("shard {shard}"), "the request was stopped".into());
@@ -83,6 +86,14 @@ impl RouterCore {
             self.polls.0.lock().push(SharedPoll { key, is_done, answer });
         }
         poll
+    }
+
+    /// A page that has arrived now.
+    pub(crate) fn polled(&self, page: FeedPage, asked: Instant) -> Arc<Polled> {
+        let bytes =
+            page.records.iter().map(|(_, record)| size_of::<(Stamp, Bytes)>() + record.len());
+        let charge = self.reader_memory.charge(bytes.sum());
+        Arc::new(Polled { page, asked, received: self.env().instant(), _charge: charge })
     }
 
     /// Returns a page. Only a known leader is asked to wait: the search for a leader would take the

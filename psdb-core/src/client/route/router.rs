@@ -26,6 +26,7 @@ use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::map_cache::{MapCache, Route};
 use super::options::ClientOptions;
+use super::reader_memory::ReaderMemory;
 use super::session::Session;
 use super::single::Combiners;
 use super::write_id::WriteId;
@@ -76,6 +77,7 @@ pub(crate) struct RouterCore {
     programs: Programs,
     pub(crate) combiners: Combiners,
     pub(super) polls: SharedPolls,
+    pub(crate) reader_memory: ReaderMemory,
     /// Each request that stops a query has a receiver of this, while it is under way.
     pub(crate) stopping: tokio::sync::watch::Sender<()>,
 }
@@ -155,6 +157,7 @@ impl RouterCore {
             levels: Levels::default(),
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
+            reader_memory: ReaderMemory::default(),
             programs: Programs::default(),
             stopping: tokio::sync::watch::Sender::new(()),
         }

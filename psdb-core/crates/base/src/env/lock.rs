@@ -133,6 +133,8 @@ order_of_locks! {
     ClientLevels: "The levels of groups, as a client knows them.",
     ClientMasters: "The addresses at which a client reaches the masters.",
     FeedPolls: "The requests for records that the readers of a client share.",
+    FeedReaders: "The readers of feeds that a client has.",
+    IdleReader: "What a reader of a feed has fetched, between two of its calls.",
     PageKey: "The key that signs page tokens.",
     Session: "The numbers of a client's writes.",
     ClientMap: "The shard map by which a client finds shards.",

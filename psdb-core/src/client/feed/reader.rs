@@ -1,0 +1,206 @@
+//! `Feed`: returns the batches of a snapshot, and then those of the changes.
+//!
+//! Between two polls the pages of changes may be dropped (`route::reader_memory`). The feed then
+//! asks again from its token.
+//!
+//! Invariant: the token is after exactly the batches that were returned.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt};
+
+use super::merge::Merge;
+use super::source::Source;
+use super::token::Token;
+use super::{Event, EventKind, FeedBatch};
+use crate::client::route::reader_memory::{Reservation, Slot};
+use crate::client::{Cursor, Document};
+use crate::protocol::SkippedDocuments;
+use crate::types::{Result, ShardId, Timestamp};
+
+/// A piece of a snapshot ends with the document with which it has this many bytes.
+const PIECE_BYTES: usize = 256 << 10;
+/// The longest pause of a reader that has lost its pages. So not all ask again at once.
+const MAX_RESTART_PAUSE: Duration = Duration::from_millis(200);
+
+/// The changes of a database, as a [`Stream`] without an end.
+///
+/// After an error for which [`crate::Error::is_retryable`] is true, it goes on where it was. It
+/// ends after any other error, and after an error inside its snapshot.
+pub struct Feed {
+    source: Source,
+    shards: Vec<ShardId>,
+    token: Token,
+    phase: Phase,
+    /// Has the [`Steps`] of the changes between two polls.
+    slot: Arc<Slot>,
+    skipped: SkippedDocuments,
+    /// The memory of the last batch, until the caller asks for the next.
+    reserved: Option<Reservation>,
+}
+
+enum Phase {
+    Snapshot(Steps),
+    /// No shard was asked for changes yet.
+    BeforeChanges,
+    Changes,
+    Ended {
+        has_token: bool,
+    },
+}
+
+/// The documents that come first.
+pub(super) struct SnapshotScan {
+    pub(super) cursor: Cursor<Document>,
+    pub(super) time: Timestamp,
+    /// The memory of its pages.
+    pub(super) reserved: Reservation,
+}
+
+type Steps = BoxStream<'static, Step>;
+
+struct Step {
+    batch: Result<FeedBatch>,
+    /// What was skipped since the step before.
+    skipped: SkippedDocuments,
+    reserved: Option<Reservation>,
+}
+
+impl Feed {
+    pub(super) fn new(
+        source: Source,
+        shards: Vec<ShardId>,
+        token: Token,
+        snapshot: Option<SnapshotScan>,
+    ) -> Feed {
+        let phase =
+            snapshot.map_or(Phase::BeforeChanges, |it| Phase::Snapshot(it.steps(token.clone())));
+        let slot = source.database.router().reader_memory.add_reader();
+        let skipped = SkippedDocuments::default();
+        Feed { source, shards, token, phase, slot, skipped, reserved: None }
+    }
+
+    /// Waits for the next batch. If the future is dropped, no batch is lost.
+    pub async fn next(&mut self) -> Option<Result<FeedBatch>> {
+        StreamExt::next(self).await
+    }
+
+    /// The place after the last batch, or of the start; `None` until a snapshot is complete.
+    pub fn token(&self) -> Option<String> {
+        let has_none = matches!(self.phase, Phase::Snapshot(_) | Phase::Ended { has_token: false });
+        (!has_none).then(|| self.token.to_text())
+    }
+
+    /// The changes and documents on which the filter has raised, or has exceeded a limit, so far.
+    pub fn skipped(&self) -> SkippedDocuments {
+        self.skipped.clone()
+    }
+
+    fn poll_changes(&mut self, context: &mut Context<'_>) -> Poll<Option<Step>> {
+        let parked = self.slot.take().and_then(|parked| parked.downcast::<Steps>().ok());
+        let mut steps = parked.unwrap_or_else(|| Box::new(self.changes()));
+        self.phase = Phase::Changes;
+        let step = steps.poll_next_unpin(context);
+        self.source.database.router().reader_memory.park(&self.slot, steps, context.waker());
+        step
+    }
+
+    /// The changes after the token.
+    fn changes(&self) -> Steps {
+        let (source, shards, token) =
+            (self.source.clone(), self.shards.clone(), self.token.clone());
+        let has_lost_pages = matches!(self.phase, Phase::Changes);
+        let begin = async move {
+            if has_lost_pages {
+                let env = source.database.router().env();
+                env.sleep(MAX_RESTART_PAUSE.mul_f64(env.random_unit())).await;
+            }
+            // When memory is short, the pages of all shards may never be there at once.
+            let merge = Merge::new(source, &shards, token, !has_lost_pages);
+            stream::unfold(Box::new(merge), |mut merge| async move {
+                let batch = merge.next().await;
+                let skipped = std::mem::take(&mut merge.skipped);
+                Some((Step { batch, skipped, reserved: merge.reserved.take() }, merge))
+            })
+        };
+        stream::once(begin).flatten().boxed()
+    }
+}
+
+impl Stream for Feed {
+    type Item = Result<FeedBatch>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.reserved = None;
+        let (step, is_in_snapshot) = match &mut self.phase {
+            Phase::Snapshot(steps) => (ready!(steps.poll_next_unpin(context)), true),
+            Phase::BeforeChanges | Phase::Changes => (ready!(self.poll_changes(context)), false),
+            Phase::Ended { .. } => (None, false),
+        };
+        let Some(Step { batch, skipped, reserved }) = step else { return Poll::Ready(None) };
+        self.skipped.add(skipped);
+        self.reserved = reserved;
+
+        match &batch {
+            Ok(FeedBatch { token: Some(_), .. }) if is_in_snapshot => {
+                self.phase = Phase::BeforeChanges
+            }
+            Ok(FeedBatch { token: Some(token), .. }) => self.token.clone_from(token),
+            Err(error) if is_in_snapshot || !error.is_retryable() => {
+                self.phase = Phase::Ended { has_token: !is_in_snapshot };
+                drop(self.slot.take());
+            }
+            _ => {}
+        }
+        Poll::Ready(Some(batch))
+    }
+}
+
+impl std::fmt::Debug for Feed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Feed").field("token", &self.token()).finish_non_exhaustive()
+    }
+}
+
+impl SnapshotScan {
+    /// Its pieces, and then `ready` with the token.
+    fn steps(self, token: Token) -> Steps {
+        let SnapshotScan { cursor, time, reserved } = self;
+        let step = move |(mut cursor, token, reserved): (Cursor<Document>, Token, Reservation)| async move {
+            let event = |document: Document| Event {
+                id: Some(document.id().clone()),
+                after: Some(document),
+                ..Event::bare(EventKind::Snapshot, time)
+            };
+            let mut skipped = SkippedDocuments::default();
+            let batch = next_piece(&mut cursor).await.map(|documents| {
+                if !documents.is_empty() {
+                    let events = documents.into_iter().map(event).collect();
+                    return FeedBatch { events, token: None };
+                }
+                skipped = cursor.skipped();
+                let events = vec![Event::bare(EventKind::Ready, time)];
+                FeedBatch { events, token: Some(token.clone()) }
+            });
+            Some((Step { batch, skipped, reserved: None }, (cursor, token, reserved)))
+        };
+        stream::unfold((cursor, token, reserved), step).boxed()
+    }
+}
+
+/// The next documents of a snapshot; none at its end.
+pub(super) async fn next_piece(cursor: &mut Cursor<Document>) -> Result<Vec<Document>> {
+    let mut documents = Vec::new();
+    let mut bytes = 0;
+    while bytes < PIECE_BYTES
+        && let Some(document) = cursor.next().await.transpose()?
+    {
+        bytes += document.encoded().bytes().len();
+        documents.push(document);
+    }
+    Ok(documents)
+}
