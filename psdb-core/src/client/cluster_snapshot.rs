@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! first attempt              Pin on all shards ─► check on all that nothing has changed
-//! later ones   Hold, in the order of shards ─► the same ─► Release
+//! later ones  Queue, in the order of shards ─► the same ─► Release
 //! ```
 //! If all checks pass, the states were true between the two rounds. Writers wait for these rounds
 //! at most, and never for the reader.
 //!
-//! **See also:** `snapshot` and `backup::save`, which read from consistent snapshots.
+//! **See also:** `shared_snapshots`, through which callers get one; `snapshot` and
+//! `backup::save`, which read from consistent snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,12 +48,20 @@ pub(crate) struct ClusterSnapshot {
     handle: u64,
     /// The replica that keeps the state of each shard.
     kept_at: SortedMap<ShardId, Address>,
+    /// The shards on which it may have a place in the wait queue.
+    held: Vec<ShardId>,
+}
+
+/// The error of a snapshot that was not taken within `limit`.
+pub(super) fn timed_out(limit: Duration) -> Error {
+    let what = "the shards of a snapshot".into();
+    Error::DeadlineExceeded { what, after: limit, outcome: Outcome::NotApplied }
 }
 
 impl ClusterSnapshot {
     /// Takes a consistent snapshot of these databases.
     #[inline(never)]
-    pub(crate) fn take<'a>(
+    pub(super) fn take<'a>(
         router: &'a Arc<Router>,
         databases: &'a ByShard,
         deadline: Instant,
@@ -62,12 +71,14 @@ impl ClusterSnapshot {
 
             for attempt in 0.. {
                 let (handle, begun) = (env.random_u64(), env.instant());
-                let mut cluster_snapshot =
-                    ClusterSnapshot { router: router.clone(), handle, kept_at: SortedMap::new() };
+                let mut cluster_snapshot = ClusterSnapshot {
+                    router: router.clone(),
+                    handle,
+                    kept_at: SortedMap::new(),
+                    held: Vec::new(),
+                };
                 let taken = cluster_snapshot.attempt(databases, attempt, deadline).await;
-                for shard in databases.keys().filter(|_| attempt > 0) {
-                    router.notify(*shard, None, TransactionRequest::Release { holder: handle });
-                }
+                cluster_snapshot.release();
                 match taken {
                     Err(Error::TransactionConflict { .. }) if router.has_passed(deadline) => break,
                     Err(Error::TransactionConflict { .. }) if attempt == 0 => {}
@@ -79,8 +90,7 @@ impl ClusterSnapshot {
                     taken => return taken.map(|()| cluster_snapshot).map_err(Error::not_applied),
                 }
             }
-            let what = "the shards of a snapshot".into();
-            Err(Error::DeadlineExceeded { what, after: limit, outcome: Outcome::NotApplied })
+            Err(timed_out(limit))
         })
     }
 
@@ -95,6 +105,7 @@ impl ClusterSnapshot {
             |databases: &[DatabaseId]| databases.iter().copied().map(Reads::whole).collect();
         for (shard, databases) in databases.iter().filter(|_| attempt > 0) {
             let (documents, time) = (whole(databases), hold_time(attempt));
+            self.held.push(*shard);
             let hold = shard_calls::Hold { holder: handle, documents, time, drains: false };
             router.ask_shard(*shard, hold, deadline).await?;
         }
@@ -121,6 +132,13 @@ impl ClusterSnapshot {
             try_join_all(checks).await?;
         }
         Ok(())
+    }
+
+    /// Lets the writers go on.
+    fn release(&mut self) {
+        for shard in std::mem::take(&mut self.held) {
+            self.router.notify(shard, None, TransactionRequest::Release { holder: self.handle });
+        }
     }
 
     /// Sends a read to the replica that keeps the state of a shard.
@@ -168,6 +186,7 @@ impl ClusterSnapshot {
 
 impl Drop for ClusterSnapshot {
     fn drop(&mut self) {
+        self.release();
         for (shard, at) in std::mem::take(&mut self.kept_at) {
             self.router.notify(shard, Some(at), TransactionRequest::Unpin { handle: self.handle });
         }

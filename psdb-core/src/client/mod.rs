@@ -32,6 +32,7 @@ mod pipeline;
 mod read;
 mod route;
 mod scope;
+mod shared_snapshots;
 mod snapshot;
 mod transaction;
 mod typed;

@@ -27,7 +27,7 @@ pub struct Snapshot(Arc<Shared>);
 struct Shared {
     client: Client,
     routes: SortedMap<String, Arc<Route>>,
-    cluster_snapshot: ClusterSnapshot,
+    cluster_snapshot: Arc<ClusterSnapshot>,
     _keeps_alive: Task<()>,
 }
 
@@ -93,7 +93,7 @@ impl Client {
                 }
 
                 let databases = by_shard(&mut routes.values().map(|route| &route.info));
-                match ClusterSnapshot::take(router, &databases, deadline).await {
+                match ClusterSnapshot::shared(router, &databases, deadline).await {
                     Ok(cluster_snapshot) => {
                         let task = router.env().spawn(cluster_snapshot.keep_alive());
                         let client = self.in_scope(Scope::Plain);

@@ -279,14 +279,14 @@ impl Backup {
     }
 
     /// Takes a consistent snapshot of all databases.
-    async fn take_cluster_snapshot(&self) -> Result<(Vec<DatabaseInfo>, ClusterSnapshot)> {
+    async fn take_cluster_snapshot(&self) -> Result<(Vec<DatabaseInfo>, Arc<ClusterSnapshot>)> {
         let router = &self.client.router;
         let mut databases = self.databases().await?;
         let mut created = 0;
         loop {
             let (shards, deadline) =
                 (by_shard(&mut databases.iter()), router.deadline(self.client.timeout));
-            let cluster_snapshot = ClusterSnapshot::take(router, &shards, deadline).await?;
+            let cluster_snapshot = ClusterSnapshot::shared(router, &shards, deadline).await?;
 
             // A transaction in the consistent snapshot may have written to a database that was not
             // in the list.

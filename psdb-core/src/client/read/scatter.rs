@@ -164,7 +164,7 @@ impl Database {
             let databases = by_shard(&mut std::iter::once(info));
             loop {
                 let cluster_snapshot =
-                    ClusterSnapshot::take(self.router(), &databases, deadline).await?;
+                    ClusterSnapshot::shared(self.router(), &databases, deadline).await?;
                 match cluster_snapshot.ask_all(&info.shards, request, handle, deadline).await {
                     // A replica is gone, and its state too.
                     Err(Error::Unavailable { .. } | Error::CursorExpired { .. })

@@ -20,4 +20,5 @@ pub(super) mod router;
 mod session;
 pub(super) mod shard_write;
 pub(super) mod single;
+pub(super) mod snapshot_rounds;
 pub(super) mod write_id;

@@ -29,6 +29,7 @@ use super::options::ClientOptions;
 use super::reader_memory::ReaderMemory;
 use super::session::Session;
 use super::single::Combiners;
+use super::snapshot_rounds::SnapshotRounds;
 use super::write_id::WriteId;
 use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
@@ -78,7 +79,8 @@ pub(crate) struct RouterCore {
     pub(crate) combiners: Combiners,
     pub(super) polls: SharedPolls,
     pub(crate) reader_memory: ReaderMemory,
-    /// Each request that stops a query has a receiver of this, while it is under way.
+    pub(crate) snapshots: SnapshotRounds,
+    /// Each request that stops a query or a lock claim has a receiver of this, until it ends.
     pub(crate) stopping: tokio::sync::watch::Sender<()>,
 }
 
@@ -158,6 +160,7 @@ impl RouterCore {
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
             reader_memory: ReaderMemory::default(),
+            snapshots: SnapshotRounds::default(),
             programs: Programs::default(),
             stopping: tokio::sync::watch::Sender::new(()),
         }

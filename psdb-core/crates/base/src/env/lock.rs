@@ -135,6 +135,7 @@ order_of_locks! {
     FeedPolls: "The requests for records that the readers of a client share.",
     FeedReaders: "The readers of feeds that a client has.",
     IdleReader: "What a reader of a feed has fetched, between two of its calls.",
+    SharedSnapshots: "The consistent snapshots that the callers of a client wait for.",
     PageKey: "The key that signs page tokens.",
     Session: "The numbers of a client's writes.",
     ClientMap: "The shard map by which a client finds shards.",
