@@ -18,7 +18,7 @@ use futures_util::future::{join_all, try_join_all};
 use super::read::scatter::ShardAnswer;
 use super::route::query_handle::QueryHandle;
 use super::route::router::Router;
-use super::transaction::hold_time;
+use super::transaction::holds::hold_time;
 use crate::env::Instant;
 use crate::protocol::{
     DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, TransactionRequest, shard_calls,
@@ -106,8 +106,8 @@ impl ClusterSnapshot {
         for (shard, databases) in databases.iter().filter(|_| attempt > 0) {
             let (documents, time) = (whole(databases), hold_time(attempt));
             self.held.push(*shard);
-            let hold = shard_calls::Hold { holder: handle, documents, time, drains: false };
-            router.ask_shard(*shard, hold, deadline).await?;
+            let hold = shard_calls::Queue { holder: handle, documents, time, drains: false };
+            router.await_turn(*shard, hold, deadline).await?;
         }
 
         let pin = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {

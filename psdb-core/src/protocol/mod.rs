@@ -92,6 +92,7 @@ pub use survey::{Recovery, ShardSurvey, WorkerSurvey};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use token_floor::TokenMark;
 pub(crate) use token_floor::clock_floor;
+pub(crate) use transaction::MAX_HOLD;
 pub(crate) use transaction::{DatabaseNote, key_of};
 pub use transaction::{
     ReadFilter, Reads, Receipt, Seen, TransactionId, TransactionLock, TransactionPart,

@@ -159,6 +159,13 @@ calls! {
     Hold { holder: u64, documents: Vec<Reads>, time: Duration, drains: bool }
         = TransactionRequest::Hold { holder, documents, time, drains };
         -> () { ShardResponse::Transaction(TransactionResponse::Done) => () }
+    Queue { holder: u64, documents: Vec<Reads>, time: Duration, drains: bool }
+        = TransactionRequest::Queue { holder, documents, time, drains };
+        -> bool {
+            ShardResponse::Transaction(
+                answer @ (TransactionResponse::Done | TransactionResponse::Queued)
+            ) => answer == TransactionResponse::Done
+        }
     Outcome { name: u64, settles: bool } = TransactionRequest::Outcome { name, settles };
         -> Option<Bytes> { ShardResponse::Transaction(TransactionResponse::Outcome(note)) => note }
     HasForgotten {} = TransactionRequest::HasForgotten;

@@ -25,6 +25,9 @@ const MAX_FILTERS: usize = 64;
 /// And more ids than these.
 const MAX_KEYS: usize = 20_000;
 
+/// The longest time for which a client has its turn in a wait queue.
+pub(crate) const MAX_HOLD: Duration = Duration::from_secs(2);
+
 /// The random number of one attempt of a transaction. Only its client and the nodes know it.
 pub type TransactionId = u128;
 
@@ -147,6 +150,11 @@ impl Reads {
     pub(crate) fn overlaps(&self, other: &Reads) -> bool {
         self.database == other.database
             && (self.is_whole || other.is_whole || self.keys.iter().any(|key| other.has_key(*key)))
+    }
+
+    /// Whether it has more documents than those that it names by their ids.
+    pub(crate) fn is_wide(&self) -> bool {
+        self.is_whole || !self.filters.is_empty()
     }
 
     /// At least the same documents, without filters.
@@ -275,7 +283,8 @@ pub enum TransactionRequest {
         #[serde(deserialize_with = "crate::types::nested")]
         request: Option<Box<ShardRequest>>,
     },
-    /// Queues for documents, and then keeps other writers from them for a short time.
+    /// As [`TransactionRequest::Queue`], in one request. It goes on without its turn after some
+    /// seconds. For levels below 5.
     Hold {
         /// A random number of the caller.
         holder: u64,
@@ -347,6 +356,18 @@ pub enum TransactionRequest {
     },
     /// Returns whether the shard has forgotten any outcome. From level 5 on.
     HasForgotten,
+    /// Queues for documents, and then keeps other writers from them for a short time. After
+    /// [`TransactionResponse::Queued`] the caller asks again, or loses its place. From level 5 on.
+    Queue {
+        /// A random number of the caller.
+        holder: u64,
+        /// The documents.
+        documents: Vec<Reads>,
+        /// For how long.
+        time: Duration,
+        /// Whether to wait for the writes that are under way.
+        drains: bool,
+    },
 }
 
 /// The answer to a [`TransactionRequest`].
@@ -377,6 +398,8 @@ pub enum TransactionResponse {
     Undecided(Vec<TransactionId>),
     /// The answer to [`TransactionRequest::HasForgotten`].
     HasForgotten(bool),
+    /// Others are still before the caller of [`TransactionRequest::Queue`].
+    Queued,
 }
 
 impl From<TransactionRequest> for ShardRequest {

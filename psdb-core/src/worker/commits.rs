@@ -205,7 +205,9 @@ impl Core {
         let held = self
             .wait_queues
             .on((write.shard, write.database), commits.iter().flat_map(Commit::ids));
-        let timeout = held.pass(&self.env, timeout).await;
+        let (place, all) = ((write.shard, replica), || mutations().cloned().collect());
+        let matching = self.wait_queues.on_matches(&self.env, place, (write.database, None), all);
+        let timeout = held.and(matching.await).pass(&self.env, timeout).await;
         let ids = || commits.iter().flat_map(Commit::ids).cloned().collect();
         let note = if keeps_ids { Note::Ids(ids()) } else { Note::None };
         let command = write.command(commits, note);

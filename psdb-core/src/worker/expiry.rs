@@ -146,7 +146,7 @@ impl Expiry {
     }
 
     /// What a transaction is that has read `reads` here and now sends `request`. After a conflict
-    /// it has a place in the wait queue for the whole database. It then keeps the time of its first
+    /// it has a place in the wait queue for its filters. It then keeps the time of its first
     /// query there, or else its own reads could delete what it has read in every attempt.
     pub(super) fn caller_of(
         &self,
@@ -156,9 +156,8 @@ impl Expiry {
     ) -> Caller {
         let read = replica.has_deadlines().then(|| read_by(request)).flatten();
         let keeps_time = read.is_some_and(|(database, _)| {
-            let is_query = |it: &Reads| it.is_whole || !it.filters.is_empty();
-            reads.iter().any(|it| it.database == database && is_query(it))
-                && !self.wait_queues.on((shard, database), std::iter::empty()).is_empty()
+            reads.iter().any(|it| it.database == database && it.is_wide())
+                && self.wait_queues.has_wide_turn((shard, database))
         });
         if keeps_time { Caller::Earlier } else { Caller::Holder }
     }

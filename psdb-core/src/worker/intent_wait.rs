@@ -76,7 +76,7 @@ impl IntentWait {
         while let Some(record) = writer_of(&state.1, &reads) {
             if waits == WAITS_WITHOUT_HOLD {
                 let documents = reads.reads().iter().map(Reads::by_ids).collect();
-                _hold = Some(self.wait_queues.queue(shard, QueueOwner::Waiter, documents).0);
+                _hold = Some(self.wait_queues.queue(shard, QueueOwner::Waiter, documents));
             }
             waits += 1;
             drop(state);
@@ -103,7 +103,7 @@ impl IntentWait {
             Some(key) => Reads::of_keys(database, vec![key]),
             None => Reads::whole(database),
         });
-        let (hold, _) =
+        let hold =
             self.wait_queues.queue(shard, QueueOwner::Waiter, documents.into_iter().collect());
         self.after_intent(shard, replica, record, deadline).await?;
         Ok(hold)

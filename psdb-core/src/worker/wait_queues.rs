@@ -6,7 +6,11 @@
 //! | a request that waits for prepared transactions | new ones keep coming | go on | get a no |
 //!
 //! A worker has one queue. Transactions and snapshots wait for the places before theirs, so the
-//! writers of a busy document take turns.
+//! writers of a busy document take turns. A client's place ends by itself: when its turn is over,
+//! and when the client stops asking for it.
+//!
+//! A place for a filter or a whole database keeps plain writes waiting only during its turn. A
+//! write waits for a filter only if its document matches before or after.
 //!
 //! Invariants:
 //! 1. A place in the queue only decides who waits. Conditions and votes decide what is applied.
@@ -18,15 +22,15 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::{Reads, key_of};
+use crate::env::{Env, Instant};
+use crate::protocol::{Reads, WriteOp, key_of};
 use crate::raft::{Commands, Group, ProposeError};
-use crate::shard::Shard;
+use crate::shard::{ReadSet, Shard};
 use crate::types::{DatabaseId, DocumentId, ShardId};
 
-/// How long a caller waits in the queue at most.
-const MAX_WAIT: Duration = Duration::from_secs(5);
+/// How long one request waits in the queue at most.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(5);
 /// With this many places, or this many bytes in them, a worker has no room for those of clients.
 const MAX_HOLDS: usize = 4_096;
 const MAX_BYTES: usize = 32 << 20;
@@ -59,12 +63,51 @@ struct Held {
     documents: Vec<Reads>,
     bytes: usize,
     end: watch::Sender<()>,
+    /// Only the places of clients have it.
+    lease: Option<Lease>,
+}
+
+struct Lease {
+    until: watch::Sender<Instant>,
+    has_turn: bool,
+    /// The documents with their filters compiled, if there are any.
+    filters: Option<Arc<ReadSet>>,
+}
+
+/// Where a client is in the queue.
+pub(super) enum Standing {
+    HasTurn,
+    /// Its turn can begin if this is empty.
+    Behind(InTheWay),
+    /// It has no place.
+    Outside,
 }
 
 impl Held {
     fn overlaps(&self, shard: ShardId, documents: &[Reads]) -> bool {
         let overlaps = |own: &Reads| documents.iter().any(|other| own.overlaps(other));
         self.shard == shard && self.documents.iter().any(overlaps)
+    }
+
+    /// Whether a later place has to wait for it. Two filters may match the same documents.
+    fn precedes(&self, later: &Held) -> bool {
+        let have_filters = |own: &Reads| {
+            let is_rival = |other: &Reads| other.database == own.database && other.is_wide();
+            own.is_wide() && later.documents.iter().any(is_rival)
+        };
+        self.holder != later.holder
+            && (self.overlaps(later.shard, &later.documents)
+                || self.shard == later.shard && self.documents.iter().any(have_filters))
+    }
+
+    fn is_of_client(&self, shard: ShardId, holder: u64) -> bool {
+        self.shard == shard && self.holder == QueueOwner::Client(holder)
+    }
+
+    /// Whether it is a client's place for a whole database, and its turn has not begun.
+    fn awaits_whole(&self, database: DatabaseId) -> bool {
+        self.lease.as_ref().is_some_and(|lease| !lease.has_turn)
+            && self.documents.iter().any(|it| it.database == database && it.is_whole)
     }
 }
 
@@ -85,30 +128,90 @@ impl WaitQueues {
         ids: &[DocumentId],
     ) -> QueuePlace {
         let documents = vec![Reads::of_keys(database, ids.iter().map(key_of).collect())];
-        self.queue(shard, QueueOwner::Change, documents).0
+        self.queue(shard, QueueOwner::Change, documents)
     }
 
-    /// Adds a place to the queue. Also returns the places of others before it.
+    /// Adds a place to the queue.
     pub(super) fn queue(
         &self,
         shard: ShardId,
         holder: QueueOwner,
         documents: Vec<Reads>,
-    ) -> (QueuePlace, InTheWay) {
-        let (end, ended) = watch::channel(());
-        let mut held = self.0.held.lock();
-        let before = held.iter().filter(|it| it.holder != holder && it.overlaps(shard, &documents));
-        let before = InTheWay::of(before);
-        held.push(Held { shard, holder, bytes: size_of_all(&documents), documents, end });
-        self.0.count.store(held.len(), Ordering::Relaxed);
-        (QueuePlace { wait_queues: self.clone(), ended }, before)
+    ) -> QueuePlace {
+        self.add(shard, holder, documents, None)
     }
 
-    /// Whether there is room for a client's place for these documents.
-    pub(super) fn has_room(&self, documents: &[Reads]) -> bool {
+    fn add(
+        &self,
+        shard: ShardId,
+        holder: QueueOwner,
+        documents: Vec<Reads>,
+        lease: Option<Lease>,
+    ) -> QueuePlace {
+        let (end, ended) = watch::channel(());
+        let mut held = self.0.held.lock();
+        held.push(Held { shard, holder, bytes: size_of_all(&documents), documents, end, lease });
+        self.0.count.store(held.len(), Ordering::Relaxed);
+        QueuePlace { wait_queues: self.clone(), ended }
+    }
+
+    /// Adds a place for a client that lasts `until` then, unless it has one or there is no room.
+    pub(super) fn enter(
+        &self,
+        env: &Env,
+        (shard, holder): (ShardId, u64),
+        documents: &[Reads],
+        until: Instant,
+    ) {
+        {
+            let held = self.0.held.lock();
+            let bytes = held.iter().map(|held| held.bytes).sum::<usize>() + size_of_all(documents);
+            let is_full = held.len() >= MAX_HOLDS || bytes > MAX_BYTES;
+            if is_full || held.iter().any(|held| held.is_of_client(shard, holder)) {
+                return;
+            }
+        }
+
+        let has_filters = documents.iter().any(|reads| !reads.filters.is_empty());
+        let filters = has_filters.then(|| Arc::new(ReadSet::new(documents.to_vec())));
+        let (until, mut end) = watch::channel(until);
+        let lease = Some(Lease { until, has_turn: false, filters });
+        let place = self.add(shard, QueueOwner::Client(holder), documents.to_vec(), lease);
+
+        let own_env = env.clone();
+        let lapse = async move {
+            let _place = place;
+            loop {
+                let left = end.borrow_and_update().elapsed_since(own_env.instant());
+                if !matches!(own_env.timeout(left, end.changed()).await, Ok(Ok(()))) {
+                    return;
+                }
+            }
+        };
+        env.spawn(lapse).detach();
+    }
+
+    /// Returns where a client is. Unless it has its turn, its place now lasts `until` then.
+    pub(super) fn standing(&self, (shard, holder): (ShardId, u64), until: Instant) -> Standing {
         let held = self.0.held.lock();
-        let bytes: usize = held.iter().map(|held| held.bytes).sum();
-        held.len() < MAX_HOLDS && bytes + size_of_all(documents) <= MAX_BYTES
+        let Some(at) = held.iter().position(|held| held.is_of_client(shard, holder)) else {
+            return Standing::Outside;
+        };
+        let Some(lease) = held[at].lease.as_ref().filter(|lease| !lease.has_turn) else {
+            return Standing::HasTurn;
+        };
+        lease.until.send_replace(until);
+        Standing::Behind(InTheWay::of(held[..at].iter().filter(|it| it.precedes(&held[at]))))
+    }
+
+    /// Lets a client have its turn `until` then.
+    pub(super) fn grant_turn(&self, (shard, holder): (ShardId, u64), until: Instant) {
+        let mut held = self.0.held.lock();
+        let own = held.iter_mut().find(|held| held.is_of_client(shard, holder));
+        if let Some(lease) = own.and_then(|own| own.lease.as_mut()) {
+            lease.has_turn = true;
+            lease.until.send_replace(until);
+        }
     }
 
     /// How many places there are.
@@ -134,13 +237,67 @@ impl WaitQueues {
             let waits = || waiters.iter().any(|waiter| waiter.overlaps(shard, &held.documents));
             match held.holder {
                 QueueOwner::Waiter if !overlaps => waiters.push(held),
-                _ if !overlaps => {}
+                _ if !overlaps || held.awaits_whole(database) => {}
                 // The places behind a waiter wait for it, and it may be this very write.
                 holder if holder == QueueOwner::Waiter || waits() => break,
                 _ => before.push(held),
             }
         }
         InTheWay::of(before.into_iter())
+    }
+
+    /// The places that have their turn, and whose filters these mutations meet. For the transaction
+    /// `holder`, only those before its own count.
+    pub(super) async fn on_matches(
+        &self,
+        env: &Env,
+        (shard, replica): (ShardId, &Group<Shard>),
+        (database, holder): (DatabaseId, Option<u64>),
+        mutations: impl FnOnce() -> Vec<WriteOp>,
+    ) -> InTheWay {
+        let places = self.with_filters(shard, database, holder);
+        let view =
+            (!places.is_empty()).then(|| replica.whole_state().ok()?.database(database).ok());
+        let Some(view) = view.flatten() else { return InTheWay(Vec::new()) };
+
+        let (mutations, now) = (mutations(), env.now());
+        let test = move || {
+            let met = places.into_iter().filter(|(it, _)| it.filters_meet(&view, &mutations, now));
+            InTheWay(met.map(|(_, end)| end).collect())
+        };
+        Box::pin(env.blocking(test)).await
+    }
+
+    fn with_filters(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        holder: Option<u64>,
+    ) -> Vec<(Arc<ReadSet>, watch::Receiver<()>)> {
+        if self.count() == 0 {
+            return Vec::new();
+        }
+        let held = self.0.held.lock();
+        let before =
+            held.iter().take_while(|it| holder.is_none_or(|own| !it.is_of_client(shard, own)));
+        let filters = |held: &Held| {
+            let is_on = |reads: &Reads| reads.database == database && !reads.filters.is_empty();
+            let lease =
+                held.lease.as_ref().filter(|lease| lease.has_turn && held.shard == shard)?;
+            let filters = lease.filters.clone().filter(|_| held.documents.iter().any(is_on))?;
+            Some((filters, held.end.subscribe()))
+        };
+        before.filter_map(filters).collect()
+    }
+
+    /// Whether a client has its turn for a filter of a database, or for all of it.
+    pub(super) fn has_wide_turn(&self, (shard, database): (ShardId, DatabaseId)) -> bool {
+        let is_wide = |held: &Held| {
+            held.shard == shard
+                && held.lease.as_ref().is_some_and(|lease| lease.has_turn)
+                && held.documents.iter().any(|it| it.database == database && it.is_wide())
+        };
+        self.count() > 0 && self.0.held.lock().iter().any(is_wide)
     }
 
     /// Whether a transaction has to leave these documents to a holder that came before it.
@@ -155,14 +312,14 @@ impl WaitQueues {
         }
         let documents = documents();
         let held = self.0.held.lock();
-        let is_own = |held: &Held| held.shard == shard && held.holder == QueueOwner::Client(holder);
-        held.iter().take_while(|held| !is_own(held)).any(|held| held.overlaps(shard, &documents))
+        let mut before = held.iter().take_while(|held| !held.is_of_client(shard, holder));
+        before.any(|held| held.overlaps(shard, &documents))
     }
 
     /// Ends the places of a client on a shard.
     pub(super) fn release(&self, shard: ShardId, holder: u64) {
         if self.count() > 0 {
-            self.remove(&|held| held.shard == shard && held.holder == QueueOwner::Client(holder));
+            self.remove(&|held| held.is_of_client(shard, holder));
         }
     }
 
@@ -170,13 +327,6 @@ impl WaitQueues {
         let mut held = self.0.held.lock();
         held.retain(|held| !is_over(held));
         self.0.count.store(held.len(), Ordering::Relaxed);
-    }
-}
-
-impl QueuePlace {
-    /// Waits until it is released.
-    pub(super) async fn released(&mut self) {
-        let _ended = self.ended.changed().await;
     }
 }
 
@@ -193,6 +343,12 @@ impl InTheWay {
         self.0.is_empty()
     }
 
+    /// These places and further ones.
+    pub(super) fn and(mut self, others: InTheWay) -> InTheWay {
+        self.0.extend(others.0);
+        self
+    }
+
     /// The newest of these places. In a long queue they wait for the older ones.
     fn of<'h>(wait_queues: impl DoubleEndedIterator<Item = &'h Held>) -> InTheWay {
         const WATCHED: usize = 32;
@@ -206,14 +362,19 @@ impl InTheWay {
             return timeout;
         }
         let begun = env.instant();
+        self.end_within(env, MAX_WAIT.min(timeout / 2)).await;
+        timeout.saturating_sub(env.instant().elapsed_since(begun))
+    }
+
+    /// Waits until the places have ended, but at most for `time`.
+    pub(super) async fn end_within(self, env: &Env, time: Duration) {
         let ended = async {
             // The newest ends last, so this is woken about once.
             for mut hold in self.0 {
                 let _ended = hold.changed().await;
             }
         };
-        let _in_time = Box::pin(env.timeout(MAX_WAIT.min(timeout / 2), ended)).await;
-        timeout.saturating_sub(env.instant().elapsed_since(begun))
+        let _in_time = Box::pin(env.timeout(time, ended)).await;
     }
 }
 
@@ -254,17 +415,18 @@ mod tests {
         assert_eq!(in_the_way(), 2);
     }
 
-    #[test]
-    fn large_holds_fill_the_room_until_one_ends() {
-        let wait_queues = WaitQueues::default();
+    #[tokio::test]
+    async fn large_holds_fill_the_room_until_one_ends() {
+        let (wait_queues, env) = (WaitQueues::default(), Env::memory());
         let documents = vec![Reads::of_keys(DatabaseId(1), (0..20_000).collect())];
-        let mut kept = Vec::new();
-        while wait_queues.has_room(&documents) {
-            let holder = QueueOwner::Client(kept.len() as u64);
-            kept.push(wait_queues.queue(ShardId(0), holder, documents.clone()).0);
-        }
-        assert_eq!(kept.len(), MAX_BYTES / size_of_all(&documents));
-        kept.pop();
-        assert!(wait_queues.has_room(&documents));
+        let until = env.instant() + MAX_WAIT;
+        let has_place = |holder| {
+            wait_queues.enter(&env, (ShardId(0), holder), &documents, until);
+            !matches!(wait_queues.standing((ShardId(0), holder), until), Standing::Outside)
+        };
+        let kept = (0..).take_while(|holder| has_place(*holder)).count();
+        assert_eq!(kept, MAX_BYTES / size_of_all(&documents));
+        wait_queues.release(ShardId(0), 0);
+        assert!(has_place(u64::MAX));
     }
 }

@@ -14,6 +14,7 @@ pub(super) mod map_cache;
 mod notice;
 pub(super) mod options;
 pub(super) mod query_handle;
+mod queue;
 pub(super) mod reader_memory;
 pub(super) mod receipt;
 pub(super) mod router;

@@ -4,7 +4,7 @@
 //! read, without locks ─► keep the writes here ─► every shard votes ─► conflict? again, with holds
 //! ```
 //! A first attempt takes no hold. A later one first queues for what the earlier ones have touched,
-//! in the order of the shards. So the writers of a busy document take turns.
+//! in the order of the shards. So the writers of a busy document take turns (`holds`).
 //!
 //! Invariants:
 //! 1. The caller never gets an answer from a state that did not exist (`read`).
@@ -18,6 +18,7 @@ mod attempt;
 mod claims;
 mod commit;
 mod each;
+pub(super) mod holds;
 mod name;
 mod own_values;
 mod read;
@@ -34,8 +35,9 @@ use super::scope::Scope;
 use super::{Client, Database};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Wait as _};
-use crate::protocol::{Reads, TransactionRequest, shard_calls};
+use crate::protocol::{TransactionRequest, shard_calls};
 use crate::types::{Error, Limits, Result, ShardId};
+use holds::Took;
 use state::{End, State};
 
 pub use attempt::Attempt;
@@ -45,16 +47,8 @@ pub use name::TransactionOutcome;
 pub(crate) use read::OwnWrites;
 pub(crate) use write::Editing;
 
-/// How long the first hold lasts at most. Each further one may last twice as long.
-const FIRST_HOLD: Duration = Duration::from_millis(500);
-
 /// The reason of a conflict with a change of definitions.
 const REDEFINED: &str = "the constraints of one of its databases have changed";
-
-/// How long the holds of an attempt last at most. The first attempt has the number 0, and no holds.
-pub(super) fn hold_time(attempt: u32) -> Duration {
-    FIRST_HOLD * (1 << (attempt.clamp(1, 3) - 1))
-}
 
 /// A transaction. Clones are the same one; dropping the last aborts it.
 ///
@@ -84,6 +78,7 @@ struct Shared {
     attempt: u32,
     /// The timeout, and its deadline.
     limit: (Duration, Instant),
+    took: Took,
     holder: u64,
     turn: tokio::sync::Mutex<()>,
     state: Mutex<State, rank::TransactionState>,
@@ -218,7 +213,13 @@ impl Client {
     fn begin_within(&self, limit: Duration) -> Transaction {
         let client = Client { idempotency_key: None, ..self.in_scope(Scope::Plain) };
         let name = self.idempotency_key.map(|key| Name { key });
-        Transaction::new(client, name, 0, (limit, self.router.deadline(limit)), State::default())
+        Transaction::new(
+            client,
+            name,
+            (0, Took::default()),
+            (limit, self.router.deadline(limit)),
+            State::default(),
+        )
     }
 }
 
@@ -226,13 +227,14 @@ impl Transaction {
     fn new(
         client: Client,
         name: Option<Name>,
-        attempt: u32,
+        (attempt, took): (u32, Took),
         limit: (Duration, Instant),
-        state: State,
+        mut state: State,
     ) -> Transaction {
+        state.began = Some(client.router.env().instant());
         let (holder, state) = (client.router.env().random_u64(), Mutex::new(state));
         let turn = tokio::sync::Mutex::default();
-        let shared = Shared { client, name, attempt, limit, holder, turn, state };
+        let shared = Shared { client, name, attempt, limit, took, holder, turn, state };
         Transaction(Arc::new(shared), Handle::Owner)
     }
 
@@ -297,8 +299,13 @@ impl Transaction {
     fn next_attempt(&self, limit: (Duration, Instant)) -> Transaction {
         let Shared { client, name, attempt, state, .. } = &*self.0;
         let mut next = State::default();
-        next.touched = state.lock().touched.clone();
-        Transaction::new(client.clone(), *name, attempt.saturating_add(1), limit, next)
+        let now = client.router.env().instant();
+        let took = {
+            let state = state.lock();
+            next.touched = state.touched.clone();
+            self.0.took.then(now.elapsed_since(state.began.unwrap_or(now)))
+        };
+        Transaction::new(client.clone(), *name, (attempt.saturating_add(1), took), limit, next)
     }
 
     fn router(&self) -> &Arc<Router> {
@@ -332,7 +339,9 @@ impl Transaction {
         let is_plain = self.0.attempt == 0 && self.0.name.is_none();
         if !is_plain && !self.0.state.lock().has_begun {
             Box::pin(self.prepare_attempt()).await?;
-            self.0.state.lock().has_begun = true;
+            let now = self.router().env().instant();
+            let mut state = self.0.state.lock();
+            (state.has_begun, state.began) = (true, Some(now));
         }
         Ok(turn)
     }
@@ -344,23 +353,24 @@ impl Transaction {
     }
 
     async fn prepare_attempt(&self) -> Result<()> {
-        let Shared { name, attempt, holder, .. } = *self.0;
+        let Shared { name, attempt, holder, took, .. } = *self.0;
         let (router, deadline) = (self.router(), self.next_deadline());
         if name.is_some_and(|name| name.key.is_retry()) {
             self.check_name().await.map_err(|error| self.fail(error))?;
         }
 
-        // The second attempt holds documents by their ids, and later ones also those of filters.
-        let drains = attempt > 1;
-        let wanted = |reads: &Reads| {
-            if drains { reads.by_ids() } else { Reads { filters: Vec::new(), ..reads.clone() } }
-        };
+        let (time, drains) = (holds::hold_time(attempt).max(2 * took.last), attempt > 1);
         let touched = self.0.state.lock().touched.clone();
         for (shard, reads) in touched {
+            let wanted = reads.iter().map(|reads| holds::documents(reads, attempt, took));
+            let documents: Vec<_> =
+                wanted.filter(|it| it.is_wide() || !it.keys.is_empty()).collect();
+            if documents.is_empty() {
+                continue;
+            }
             self.0.state.lock().held.push(shard);
-            let (documents, time) = (reads.iter().map(wanted).collect(), hold_time(attempt));
-            let hold = shard_calls::Hold { holder, documents, time, drains };
-            router.ask_shard(shard, hold, deadline).await.map_err(Error::not_applied)?;
+            let queue = shard_calls::Queue { holder, documents, time, drains };
+            router.await_turn(shard, queue, deadline).await.map_err(Error::not_applied)?;
         }
         Ok(())
     }

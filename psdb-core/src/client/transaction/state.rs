@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::own_values::OwnValues;
 use crate::client::route::map_cache::Route;
 use crate::codec::EncodedDocument;
+use crate::env::Instant;
 use crate::protocol::{Commit, Reads, Seen, WriteOp, key_of};
 use crate::sorted::SortedMap;
 use crate::types::{DatabaseId, DocumentId, Error, Limits, Result, ShardId};
@@ -85,6 +86,8 @@ pub(super) struct State {
     pub(super) end: Option<End>,
     /// Whether it has taken its holds.
     pub(super) has_begun: bool,
+    /// When it began, or got its holds.
+    pub(super) began: Option<Instant>,
     /// What earlier attempts have touched; after the end, also what this one has.
     pub(super) touched: Touched,
     /// The shards on which it may have a hold.
@@ -182,7 +185,8 @@ impl State {
 
     /// Ends the attempt and frees its documents. Returns the shards on which it may have a hold.
     pub(super) fn finish(&mut self, end: End) -> Vec<ShardId> {
-        let State { mut touched, held, seen, writes, .. } = std::mem::take(self);
+        let State { mut touched, held, seen, writes, began, .. } = std::mem::take(self);
+        self.began = began;
         if let End::Failed(Error::TransactionConflict { .. })
         | End::Committed(Err(Error::TransactionConflict { .. })) = end
         {

@@ -5,14 +5,17 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::codec::EncodedDocument;
-use crate::protocol::{Reads, key_of};
+use crate::codec::{EncodedDocument, Metadata};
+use crate::protocol::{Reads, WriteOp, key_of};
 use crate::query::{Predicate, Verdict};
+use crate::shard::DatabaseView;
 use crate::shard::database::Effect;
-use crate::types::{DatabaseId, PlantedBug, is_planted};
+use crate::types::{DatabaseId, PlantedBug, Timestamp, is_planted};
 
 /// How many bytes of documents the changes of one entry, or of one prepared part, keep for filters.
 pub(super) const KEPT_BYTES: usize = 1 << 20;
+/// The most runs of a filter on a change in one test. The writes of the shard may wait meanwhile.
+pub(super) const MAX_RUNS: usize = 10_000;
 
 /// A change, as far as the test needs it.
 #[derive(Clone)]
@@ -47,6 +50,31 @@ impl Change {
 
 fn size_bytes(documents: [&Option<EncodedDocument>; 2]) -> usize {
     documents.into_iter().flatten().map(|document| document.bytes().len()).sum()
+}
+
+/// The document before and after a mutation. One that is missing counts as empty, as for an upsert.
+fn expected(
+    view: &DatabaseView,
+    mutation: &WriteOp,
+    now: Timestamp,
+) -> Option<[Option<EncodedDocument>; 2]> {
+    if let WriteOp::Restore { document } = mutation {
+        return Some([None, Some(EncodedDocument::from_bytes(document.clone()).ok()?)]);
+    }
+    let id = mutation.id()?;
+    let before = view.get(id).ok()?;
+    let Some(fields) = mutation.fields() else { return Some([before, None]) };
+
+    let mut body = EncodedDocument::from_bytes(fields.clone()).ok()?.without_metadata();
+    let mut metadata = Metadata { id: id.clone(), version: 1, created_at: now, updated_at: now };
+    if let Some(before) = &before {
+        let old = before.metadata().ok()?;
+        (metadata.version, metadata.created_at) = (old.version.saturating_add(1), old.created_at);
+        if let WriteOp::Update { .. } = mutation {
+            body = before.without_metadata().merged(&body);
+        }
+    }
+    Some([before, Some(body.with_metadata(&metadata))])
 }
 
 /// Reads, with their filters compiled when they are first needed.
@@ -84,6 +112,26 @@ impl ReadSet {
     /// Whether a change meets these reads.
     pub(super) fn meets(&self, change: &Change) -> bool {
         self.meets_by_id(change) || self.meets_by_filter(change)
+    }
+
+    /// Whether mutations that are not proposed yet seem to meet a filter. Each is tried alone on
+    /// `view`, and one that cannot be tried counts as a match.
+    pub(crate) fn filters_meet(
+        &self,
+        view: &DatabaseView,
+        mutations: &[WriteOp],
+        now: Timestamp,
+    ) -> bool {
+        let database = view.database().id;
+        let meets = |mutation| match expected(view, mutation, now) {
+            Some(documents) => self.meets_by_filter(&Change {
+                database,
+                key: None,
+                documents: Some(documents.into()),
+            }),
+            None => true,
+        };
+        mutations.len() * self.filters_on(database) > MAX_RUNS || mutations.iter().any(meets)
     }
 
     fn meets_by_filter(&self, change: &Change) -> bool {

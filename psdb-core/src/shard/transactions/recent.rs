@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use super::conflict::{Change, KEPT_BYTES, ReadSet};
+use super::conflict::{Change, KEPT_BYTES, MAX_RUNS, ReadSet};
 use crate::env::lock::{Mutex, rank};
 use crate::raft::Position;
 use crate::shard::database::Effect;
@@ -21,8 +21,6 @@ use crate::types::{DatabaseId, Limits, LogIndex, PlantedBug, Timestamp, is_plant
 const MAX_BYTES: usize = 8 << 20;
 /// The most changes of earlier entries; they take 10 MiB.
 const MAX_CHANGES: usize = 250_000;
-/// The most runs of a filter on a change in one test. The writes of the shard may wait meanwhile.
-const MAX_RUNS: usize = 10_000;
 
 /// The recent changes of one replica. Clones share them. No lambda runs under the lock, and a
 /// public `Shard` has to stay `UnwindSafe`.

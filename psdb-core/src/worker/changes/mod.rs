@@ -43,7 +43,9 @@ use super::wait_queues::{QueuePlace, drain};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, lending};
-use crate::protocol::{DocumentChange, Edit, Expected, Fields, Reads, ShardResponse, Target};
+use crate::protocol::{
+    DocumentChange, Edit, Expected, Fields, Reads, ShardResponse, Target, WriteOp,
+};
 use crate::query::BoundPrograms;
 use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::{Shard, check_sent};
@@ -173,8 +175,11 @@ impl Core {
         check(&request)?;
         let Received { shard, database, .. } = request.write;
         let id = if let Target::Id(id) = &request.change.target { Some(id) } else { None };
-        let timeout =
-            self.wait_queues.on((shard, database), id.into_iter()).pass(&self.env, timeout).await;
+        let held = self.wait_queues.on((shard, database), id.into_iter());
+        let known = || known_part(&request.change).into_iter().collect();
+        let matching =
+            self.wait_queues.on_matches(&self.env, (shard, replica), (database, None), known);
+        let timeout = held.and(matching.await).pass(&self.env, timeout).await;
         if let Target::First { filter, .. } = &request.change.target {
             // The search has to see the transactions that were committed before this request.
             replica.read_barrier(timeout).await?;
@@ -326,6 +331,22 @@ impl Core {
             self.changes.put_back(key, outdated.into_iter().map(hold).collect());
         }
     }
+}
+
+/// What is known of a change before it is planned. Of a lambda's result nothing is known, so it
+/// counts as a deletion.
+fn known_part(change: &DocumentChange) -> Option<WriteOp> {
+    let Target::Id(id) = &change.target else { return None };
+    let (id, if_version) = (id.clone(), None);
+    Some(match &change.edit {
+        Edit::Update { fields: Fields::Given(patch), .. } => {
+            WriteOp::Update { id, patch: patch.clone(), if_version }
+        }
+        Edit::Replace(Fields::Given(body)) => {
+            WriteOp::Replace { id, body: body.clone(), if_version }
+        }
+        _ => WriteOp::Delete { id, if_version },
+    })
 }
 
 /// The changes that would disturb each other have the same key.

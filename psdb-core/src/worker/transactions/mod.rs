@@ -8,6 +8,7 @@
 
 mod dead_claims;
 mod pinned;
+mod queue;
 pub(super) mod recovery;
 mod requests;
 mod vote;
@@ -20,20 +21,18 @@ use super::Worker;
 use super::expiry::{Caller, Expiry};
 use super::intent_wait::{IntentWait, State, writer_of};
 use super::service::Answer;
-use super::wait_queues::{QueueOwner, WaitQueues, drain};
+use super::wait_queues::{WaitQueues, drain};
 use crate::env::Env;
 use crate::protocol::{
     FeedOrder, Finding, Reads, RequestOwner, Seen, ShardEnvelope, Symptom, TransactionId,
     TransactionResponse,
 };
 use crate::raft::{Group, ScopedId};
-use crate::shard::{ReadSet, Shard, ShardView, TransactionStep};
+use crate::shard::{ReadSet, Shard, TransactionStep};
 use crate::types::{ClientId, DatabaseId, Error, Limits, LogIndex, RequestId, Result, ShardId};
 use pinned::PinnedStates;
 use vote::step;
 
-/// The longest time for which a place in a wait queue lasts.
-const MAX_HOLD: Duration = Duration::from_secs(2);
 /// The most databases that one request names.
 const MAX_DATABASES: usize = 10_000;
 
@@ -145,44 +144,6 @@ impl Transactions {
             return Err(Error::changed_meanwhile().into());
         }
         Ok((applied, state))
-    }
-
-    async fn hold(
-        &self,
-        (shard, replica): (ShardId, &Group<Shard>),
-        (holder, documents): (u64, Vec<Reads>),
-        (time, drains): (Duration, bool),
-        timeout: Duration,
-    ) -> Answer<()> {
-        check_reads(&documents)?;
-        if !replica.leads() {
-            replica.read_barrier(timeout).await?;
-        }
-        // Without a place in the wait queue, its caller only has to try more often.
-        if !self.wait_queues.has_room(&documents) {
-            return Ok(());
-        }
-        let (mut hold, before) =
-            self.wait_queues.queue(shard, QueueOwner::Client(holder), documents.clone());
-        let timeout = before.pass(&self.env, timeout).await;
-
-        if drains {
-            drain(replica, timeout).await?;
-            let deadline = self.intents.end_of_wait(timeout);
-            let lock = |state: ShardView| {
-                let mut records = state.intents().iter().rev();
-                let found = records.find(|it| documents.iter().any(|held| it.may_lock(held)));
-                found.map(|record| record.stored.index)
-            };
-            while let Some(record) = lock(replica.whole_state()?) {
-                self.intents.after_intent(shard, replica, record, deadline).await?;
-            }
-        }
-
-        let env = self.env.clone();
-        let keep = async move { drop(env.timeout(time.min(MAX_HOLD), hold.released()).await) };
-        self.env.spawn(keep).detach();
-        Ok(())
     }
 
     async fn finish(

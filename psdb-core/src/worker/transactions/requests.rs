@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::name_of;
+use super::queue::Wanted;
 use super::vote::{self, step};
 use crate::protocol::{
     Envelope, ReadFrom, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
@@ -31,11 +32,14 @@ impl Core {
                 Box::pin(self.read_from(place, ReadFrom::Unchanged(seen), None, timeout)).await
             }
 
-            TransactionRequest::Hold { holder, documents, time, drains } => Box::pin(
-                self.transactions.hold(place, (holder, documents), (time, drains), timeout),
-            )
-            .await
-            .map(done),
+            TransactionRequest::Hold { holder, documents, time, drains } => {
+                let wanted = Wanted { holder, documents, time, drains, asks_again: false };
+                Box::pin(self.transactions.queue(place, wanted, timeout)).await
+            }
+            TransactionRequest::Queue { holder, documents, time, drains } => {
+                let wanted = Wanted { holder, documents, time, drains, asks_again: true };
+                Box::pin(self.transactions.queue(place, wanted, timeout)).await
+            }
             TransactionRequest::Release { holder } => {
                 self.wait_queues.release(shard, holder);
                 Ok(TransactionResponse::Done)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{Transactions, check_reads, name_of};
 use crate::protocol::{
-    Commit, FeedOrder, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of,
+    Commit, FeedOrder, Reads, RequestOwner, TransactionPart, TransactionResponse, Writes, key_of,
 };
 use crate::raft::{Applied, Commands, Group, ProposeError, Rewrites, ScopedId};
 use crate::shard::{Command, ReadSet, Response, Shard, TransactionStep};
@@ -46,7 +46,7 @@ impl Transactions {
         let stored_bytes = if part.commits().any(Commit::grows) { part.size_bytes() } else { 0 };
         let (_room, refusal) = match replica.find_room(stored_bytes).await {
             Err(ProposeError::Failed(full)) => (None, Some(full)),
-            room => (room?, self.admit((shard, replica), map, holder, &part).err()),
+            room => (room?, self.admit((shard, replica), map, holder, &part).await.err()),
         };
         let count = if refusal.is_none() { part.commits().count() } else { 0 };
         let rewrites = Rewrites { count, size_bytes: part.size_bytes() };
@@ -85,7 +85,7 @@ impl Transactions {
     }
 
     /// Checks what refuses a part whatever the documents are.
-    fn admit(
+    async fn admit(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
         map: &ShardMap,
@@ -117,7 +117,14 @@ impl Transactions {
             let read = part.seen.reads.iter().filter(|_| !part.others.is_empty());
             written.chain(read.map(Reads::by_ids)).collect()
         };
-        if self.wait_queues.refuses(shard, holder, locked) {
+        let mut is_held = false;
+        for Writes { database, commits, .. } in &part.writes {
+            let mutations = || commits.iter().flat_map(|it| it.mutations.clone()).collect();
+            let (place, writer) = ((shard, replica), (*database, Some(holder)));
+            is_held |=
+                !self.wait_queues.on_matches(&self.env, place, writer, mutations).await.is_empty();
+        }
+        if is_held || self.wait_queues.refuses(shard, holder, locked) {
             return Err(Error::conflict("others have waited for its documents"));
         }
         Ok(())

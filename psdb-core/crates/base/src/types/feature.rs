@@ -44,6 +44,8 @@ pub enum Feature {
     CrossDatabaseMarks,
     /// A token of a feed can have the value of `now`.
     TokensWithNow,
+    /// A place in a wait queue needs repeated requests, and can be for the matches of a filter.
+    PolledQueues,
 }
 
 impl Feature {
@@ -64,7 +66,8 @@ impl Feature {
             | Feature::Envelopes
             | Feature::ShardRecovery
             | Feature::CrossDatabaseMarks
-            | Feature::TokensWithNow => 5,
+            | Feature::TokensWithNow
+            | Feature::PolledQueues => 5,
         }
     }
 
