@@ -1,7 +1,7 @@
 //! `Locks`: acquires, renews and releases locks.
 //!
-//! Invariant: a lock whose token does not reach the caller is released. The masters cannot take a
-//! claim back, so a cancelled call goes on in a task until it is granted or its wait is over.
+//! Invariant: a lock whose token does not reach the caller is released. The core does that until
+//! its call ends, and [`Grant`] from then on.
 
 use psdb::LockGuard;
 use psdb::protocol::LockLease;
@@ -45,15 +45,9 @@ impl Locks {
         let (process, client) = self.0.core(py)?;
         let lock = client.lock(name).ttl(ttl.0).wait(wait.0);
         let lock = holder.into_iter().fold(lock, psdb::Lock::holder);
-        let claim = async move {
-            let unclaimed = Unclaimed(Mutex::new(Some(lock.acquire().await?)));
-            Ok::<_, psdb::Error>(Grant(process.local(unclaimed)))
-        };
         Ok(Call::new(process, async move {
-            match process.spawn(claim).await {
-                Ok(grant) => Ok(Reply::object(grant?)),
-                Err(ended) => std::panic::resume_unwind(ended.into_panic()),
-            }
+            let unclaimed = Unclaimed(Mutex::new(Some(lock.acquire().await?)));
+            Ok(Reply::object(Grant(process.local(unclaimed))))
         }))
     }
 

@@ -188,8 +188,8 @@ impl Client {
         Database::new(self, name)
     }
 
-    /// Waits until the shards know of the queries that were dropped. A process that ends without
-    /// this leaves their cursors and temporary files there, until they expire.
+    /// Waits until the nodes know of the queries and lock claims that were dropped. A process that
+    /// ends without this leaves their cursors, files and places there, until they expire.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn queries_stopped(&self) {
         self.router.stopping.closed().await;

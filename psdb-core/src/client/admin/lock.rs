@@ -9,13 +9,14 @@
 //!
 //! **Not supported:** leases that renew themselves. A program that hangs should lose its locks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::Client;
-use crate::client::route::router::attempts_before;
+use crate::client::route::router::{RouterCore, attempts_before};
 use crate::client::route::write_id::WriteId;
 use crate::protocol::calls::{self, Claim, MasterCall};
-use crate::protocol::{LockInfo, LockLease};
+use crate::protocol::{LockInfo, LockLease, RequestOwner};
 use crate::transport::BoxFuture;
 use crate::types::{
     Error, Outcome, RequestId, Result, Timestamp, validate_lock_holder, validate_lock_name,
@@ -24,6 +25,8 @@ use crate::types::{
 
 /// How long a lease lasts by default.
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
+/// The pause before a cancelled claim is withdrawn once more.
+const SECOND_WITHDRAWAL_AFTER: Duration = Duration::from_secs(1);
 
 /// A lock by its name, and the options for acquiring it. Nothing is sent before the first request.
 ///
@@ -138,9 +141,9 @@ impl Lock {
     /// after the time of [`Lock::wait`].
     ///
     /// It costs one entry in the masters' log, and one more for each 7.5 s of waiting. The client's
-    /// timeout applies to the masters' answers and not to the wait. Dropping the future cancels the
-    /// claim: its place is lost within 15 s, and a lease that was granted in the meantime ends by
-    /// itself.
+    /// timeout applies to the masters' answers and not to the wait. Dropping the future withdraws
+    /// the claim, also if it was granted in the meantime. Under an idempotency key it stays for a
+    /// retry: its place for 15 s, and a lease until that ends.
     ///
     /// # Errors
     ///
@@ -166,23 +169,19 @@ impl Lock {
         validate_lock_ttl(self.ttl)?;
         validate_lock_wait(self.wait)?;
 
-        let mut id = self.client.router.masters_write_id(self.client.idempotency_key);
-        let refusal = tokio::select! {
+        let id = self.client.router.masters_write_id(self.client.idempotency_key);
+        let mut waiting =
+            WaitingClaim { lock: self, id, is_open: self.client.idempotency_key.is_none() };
+        let ended = tokio::select! {
             biased;
-            refusal = refusal => refusal,
-            answer = self.claim_in_session(&mut id) => return answer,
+            refusal = refusal => Err(refusal),
+            answer = self.claim_in_session(&mut waiting.id) => Ok(answer),
         };
-
-        let withdraw = calls::WithdrawClaim { request: id.request, name: self.name.clone() };
-        let router = &self.client.router;
-        let (deadline, mut attempts) =
-            (router.deadline(self.client.timeout), attempts_before(None));
-        if let Err(error) =
-            router.command_masters(withdraw, id.owner, deadline, &mut attempts).await
-        {
-            tracing::warn!(lock = self.name, %error, "a lock request was not withdrawn");
+        if ended.is_err() {
+            waiting.withdrawal().send().await;
         }
-        Err(refusal)
+        waiting.is_open = false;
+        ended.flatten()
     }
 
     async fn claim_in_session(&self, id: &mut WriteId<'_>) -> Result<LockGuard> {
@@ -264,6 +263,62 @@ impl Lock {
         validate_lock_name(&self.name)?;
         let request = |request| calls::ReleaseLock { request, name: self.name.clone(), token };
         self.client.change_lock(request).await
+    }
+}
+
+/// A claim whose caller waits. It is withdrawn if the caller drops it.
+struct WaitingClaim<'a> {
+    lock: &'a Lock,
+    id: WriteId<'a>,
+    is_open: bool,
+}
+
+/// Ends a claim, whether it waits or holds its lock.
+struct Withdrawal {
+    router: Arc<RouterCore>,
+    name: String,
+    request: RequestId,
+    owner: Option<RequestOwner>,
+    timeout: Duration,
+}
+
+impl WaitingClaim<'_> {
+    fn withdrawal(&self) -> Withdrawal {
+        let Lock { client, name, .. } = self.lock;
+        let (request, owner, timeout) = (self.id.request, self.id.owner, client.timeout);
+        Withdrawal { router: client.router.core(), name: name.clone(), request, owner, timeout }
+    }
+}
+
+impl Drop for WaitingClaim<'_> {
+    fn drop(&mut self) {
+        if !self.is_open {
+            return;
+        }
+        let (withdrawal, router) = (self.withdrawal(), &self.lock.client.router);
+        let under_way = router.stopping.subscribe();
+        let withdraw = async move {
+            withdrawal.send().await;
+            drop(under_way);
+            // The first one may have overtaken the claim.
+            withdrawal.router.env().sleep(SECOND_WITHDRAWAL_AFTER).await;
+            withdrawal.send().await;
+        };
+        if let Some(task) = router.env().try_spawn(withdraw) {
+            task.detach();
+        }
+    }
+}
+
+impl Withdrawal {
+    async fn send(&self) {
+        let Withdrawal { router, name, request, owner, timeout } = self;
+        let withdraw = calls::WithdrawClaim { request: *request, name: name.clone() };
+        let (deadline, mut attempts) = (router.deadline(*timeout), attempts_before(None));
+        if let Err(error) = router.command_masters(withdraw, *owner, deadline, &mut attempts).await
+        {
+            tracing::warn!(lock = name, %error, "a lock request was not withdrawn");
+        }
     }
 }
 
