@@ -124,6 +124,7 @@ impl RouterCore {
                 response =
                     self.ask_next_page(shard, &at, (handle.number(), cursor), deadline).await?;
             }
+            handle.answered(shard, &at, &response);
         }
         let age = std::time::Duration::ZERO;
         Ok((since, at.clone(), Some(ShardAnswer { shard, response, age, at })))

@@ -604,7 +604,9 @@ impl ShardRequest {
             ShardRequest::Stale { request, .. }
             | ShardRequest::Owned { request, .. }
             | ShardRequest::Bound { request, .. } => return request.part_of(),
-            ShardRequest::NextPage { handle, .. } | ShardRequest::CloseCursor { handle } => {
+            ShardRequest::NextPage { handle, .. }
+            | ShardRequest::CloseCursor { handle }
+            | ShardRequest::KeepCursor { handle } => {
                 return Some((Operation::Query, Subject::Query(*handle)));
             }
             ShardRequest::Transaction(request) => {

@@ -297,6 +297,12 @@ pub enum ShardRequest {
         /// The databases.
         databases: Vec<DatabaseId>,
     },
+    /// Says that the client still has a query, so that its cursors do not expire. Release 0.1.2
+    /// cannot read it.
+    KeepCursor {
+        /// The handle of the query.
+        handle: u64,
+    },
 }
 
 impl ShardRequest {
@@ -789,9 +795,22 @@ pub enum ShardResponse {
     Feed(Box<FeedPage>),
     /// The answer to [`ShardRequest::StatsOf`], in its order; `None` if a database is not open.
     StatsOf(Vec<Option<ShardStats>>),
+    /// The answer to [`ShardRequest::KeepCursor`].
+    CursorKept,
 }
 
 impl ShardResponse {
+    /// Whether the replica keeps a cursor with further results.
+    pub(crate) fn has_cursor(&self) -> bool {
+        match self {
+            ShardResponse::Page(page) => page.cursor.is_some(),
+            ShardResponse::Groups(page) => page.cursor.is_some(),
+            ShardResponse::Records(page) => page.cursor.is_some(),
+            ShardResponse::Snapshot { .. } => true,
+            _ => false,
+        }
+    }
+
     /// The index of the log entry, if this is the answer to a write that has one.
     pub(crate) fn written_at(&self) -> Option<LogIndex> {
         match self {

@@ -29,7 +29,7 @@ impl Activity {
     pub(super) fn of(&self, request: &ShardRequest) -> Option<&Histogram> {
         use Operation::{Count, Get, Group, Pipeline, Query, Restore, Update};
         match request {
-            ShardRequest::CloseCursor { .. } => None,
+            ShardRequest::CloseCursor { .. } | ShardRequest::KeepCursor { .. } => None,
             ShardRequest::Lookups(_) => Some(&self.reads),
             ShardRequest::Transaction(step)
                 if matches!(**step, TransactionRequest::Prepare { .. }) =>

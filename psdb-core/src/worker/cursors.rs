@@ -10,6 +10,9 @@
 //! stop flag. The flag is set when the client closes the cursor, when the client has not asked for
 //! the answer for [`ANSWER_TIMEOUT`], and when the request that runs the query is dropped.
 //!
+//! A client renews its cursors while it has them. One that it has not read for [`CURSOR_TIMEOUT`]
+//! still ends if a new cursor needs its place.
+//!
 //! Invariants:
 //! 1. A cursor is used by one request at a time: the request takes it out and puts it back.
 //! 2. The held cursors and the running queries are within [`QueryBounds`]; more are refused.
@@ -40,7 +43,7 @@ use crate::query::{Execution, Groups, GroupsInOrder, Skipped};
 use crate::shard::DatabaseView;
 use crate::types::{Address, Error, Result, ShardId};
 
-/// How long an unused cursor is kept.
+/// How long a cursor is kept that is neither read nor renewed.
 const CURSOR_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a pending answer is kept while the client does not ask for it. A client without an
 /// answer gives up earlier than this.
@@ -81,6 +84,8 @@ struct Held {
     kept: Kept,
     stop: Arc<AtomicBool>,
     used: Instant,
+    /// When its client has last said that it still has the query.
+    renewed: Instant,
 }
 
 enum Kept {
@@ -255,14 +260,21 @@ impl Cursors {
 
     fn hold(&self, place: Place, kept: Kept) -> Result<()> {
         let Place { key, shard, stop } = place;
+        // Dropped after the lock, as in `forget`.
+        let mut evicted = Vec::new();
         let mut held = self.held.lock();
-        if let Kept::Work(work) = &kept {
-            self.check_room(&held, work)?;
+        let now = self.env.instant();
+        while let Kept::Work(work) = &kept
+            && let Err(full) = self.check_room(&held, work)
+        {
+            let unread = held.iter().filter(|(_, it)| now.elapsed_since(it.used) >= CURSOR_TIMEOUT);
+            let oldest = unread.min_by_key(|(_, it)| it.used).map(|(key, _)| *key);
+            evicted.extend(held.remove(&oldest.ok_or(full)?));
         }
         // `close` stops the running queries before it drops the held cursors. So if the handle is
         // closed at the same time, either the flag is set here, or `close` finds the cursor.
         if !stop.load(Ordering::Relaxed) {
-            held.insert(key, Held { shard, kept, stop, used: self.env.instant() });
+            held.insert(key, Held { shard, kept, stop, used: now, renewed: now });
         }
         Ok(())
     }
@@ -294,6 +306,16 @@ impl Cursors {
             what: format!("{} ({what})", self.node),
             waiting: waiting as u64,
             limit: limit as u64,
+        }
+    }
+
+    /// Keeps the cursors of a client's handle on a shard for longer.
+    pub(super) fn renew(&self, handle: u64, shard: ShardId) {
+        let now = self.env.instant();
+        for (_, held) in self.held.lock().range_mut((handle, 0)..=(handle, u64::MAX)) {
+            if held.shard == shard && matches!(held.kept, Kept::Work(_)) {
+                held.renewed = now;
+            }
         }
     }
 
@@ -330,7 +352,9 @@ impl Cursors {
     /// Drops cursors and answers that clients have not requested for too long.
     pub(super) fn sweep(&self) {
         let now = self.env.instant();
-        self.forget(.., |held| now.elapsed_since(held.used) >= held.kept.timeout());
+        self.forget(.., |held| {
+            now.elapsed_since(held.used.max(held.renewed)) >= held.kept.timeout()
+        });
         self.closed.lock().retain(|_, closed| now.elapsed_since(*closed) < CLOSED_RETENTION);
     }
 

@@ -224,6 +224,13 @@ impl Core {
                 self.cursors.close(handle);
                 Ok(ShardResponse::CursorClosed)
             }
+            ShardRequest::KeepCursor { handle } => {
+                // Its snapshot keeps old pages, which a nearly full disk needs.
+                if replica.check_room().is_ok() {
+                    self.cursors.renew(handle, shard);
+                }
+                Ok(ShardResponse::CursorKept)
+            }
             ShardRequest::Reconfigure { epoch, members } => {
                 self.recovery_fence.admit(epoch)?;
                 self.replicas.admit(shard, epoch, &members)?;

@@ -56,9 +56,8 @@ impl ShardSnapshot {
                 (answer.at, answer.response)
             }
         };
+        handle.answered(shard, &at, &response);
         let (totals, cursor) = shard_calls::Snapshot::response(shard, response)?;
-
-        handle.begun(shard, Responder::Replica(at.clone()));
         Ok(ShardSnapshot {
             router: router.clone(),
             timeout,

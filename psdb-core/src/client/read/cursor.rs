@@ -163,8 +163,8 @@ impl<T: FromDocument> Cursor<T> {
         Cursor { merge, _type: PhantomData }
     }
 
-    /// The same cursor, which never runs its query again. So it does not keep its snapshot, and the
-    /// shards free their pages if it is not used.
+    /// The same cursor, which never runs its query again. So it does not keep the
+    /// consistent snapshot that it has begun in.
     pub(crate) fn without_rerun(mut self) -> Cursor<T> {
         self.merge.rerun = None;
         self
@@ -174,10 +174,10 @@ impl<T: FromDocument> Cursor<T> {
     ///
     /// # Errors
     ///
-    /// [`crate::Error::CursorExpired`] when the cursor was not read for too long or a worker with
-    /// further results was restarted, [`crate::Error::Unavailable`] with the shard that did not
-    /// answer, [`crate::Error::DeadlineExceeded`] when the next results took longer than this
-    /// client's timeout, [`crate::Error::LambdaRaised`] if the query is strict,
+    /// [`crate::Error::CursorExpired`] when a worker with further results was restarted, or
+    /// needed the room of a cursor that was not read, [`crate::Error::Unavailable`] with the shard
+    /// that did not answer, [`crate::Error::DeadlineExceeded`] when the next results took longer
+    /// than this client's timeout, [`crate::Error::LambdaRaised`] if the query is strict,
     /// [`crate::Error::InvalidDocument`] when a document does not fit `T`.
     pub async fn next(&mut self) -> Option<Result<T>> {
         let next = self.merge.next().await.transpose()?;

@@ -105,8 +105,8 @@ impl GroupCursor {
     /// # Errors
     ///
     /// [`crate::Error::QueryLimit`] when a group takes too much memory,
-    /// [`crate::Error::CursorExpired`] when the cursor was not read for too long or a worker with
-    /// further groups was restarted, [`crate::Error::Unavailable`] with the shard that did not
+    /// [`crate::Error::CursorExpired`] when a worker needed the room of an unread cursor, or one
+    /// with further groups was restarted, [`crate::Error::Unavailable`] with the shard that did not
     /// answer.
     pub async fn next(&mut self) -> Option<Result<Group>> {
         let group = self.0.next().await.transpose()?;

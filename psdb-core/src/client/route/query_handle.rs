@@ -4,26 +4,36 @@
 //! the query or keep a cursor for it. It belongs to the future or the cursor of the query. When it
 //! is dropped, it sends these shards a request to stop, and does not wait for their answers. If
 //! this request is lost, a shard stops by itself when the client has not asked for the answer for
-//! some seconds, and deletes the cursor when it was idle for long.
+//! some seconds, and deletes the cursor when it is no longer renewed. The handle renews its cursors
+//! for as long as it exists.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
-use super::router::Router;
-use crate::env::Instant;
+use super::router::{Router, RouterCore};
 use crate::env::lock::{Mutex, rank};
 use crate::env::request::query_handle;
-use crate::protocol::{ShardEnvelope, ShardRequest};
+use crate::env::{Instant, Task};
+use crate::protocol::{ShardEnvelope, ShardRequest, ShardResponse};
 use crate::sorted::SortedMap;
 use crate::types::{Address, Result, ShardId};
+
+/// How often cursors are renewed. A worker keeps them for three times as long.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(20);
+
+type Shards = Mutex<SortedMap<ShardId, Responder>, rank::QueryShards>;
 
 /// A running query.
 pub(crate) struct QueryHandle {
     router: Arc<Router>,
     timeout: Duration,
     number: u64,
-    shards: Mutex<SortedMap<ShardId, Responder>, rank::QueryShards>,
+    shards: Arc<Shards>,
+    /// It begins with the first cursor.
+    renewal: OnceLock<Task<()>>,
 }
 
 /// Which replica answers a query on a shard.
@@ -41,7 +51,7 @@ impl QueryHandle {
     /// A new query. Each of its requests may take as long as `timeout`.
     pub(crate) fn new(router: Arc<Router>, timeout: Duration) -> QueryHandle {
         let number = query_handle(router.env().random_u64());
-        QueryHandle { router, timeout, number, shards: Mutex::default() }
+        QueryHandle { router, timeout, number, shards: Arc::default(), renewal: OnceLock::new() }
     }
 
     /// The number that names the query on the shards.
@@ -54,9 +64,38 @@ impl QueryHandle {
         self.shards.lock().insert(shard, answerer);
     }
 
+    /// Records the first answer of a shard, from the replica `at`.
+    pub(crate) fn answered(&self, shard: ShardId, at: &Address, response: &ShardResponse) {
+        self.begun(shard, Responder::Replica(at.clone()));
+        if response.has_cursor() {
+            let renew = || renew(self.router.core(), self.number, self.shards.clone());
+            self.renewal.get_or_init(|| self.router.env().spawn(renew()));
+        }
+    }
+
     /// Records that a shard has no work and no cursor for the query any more.
     pub(crate) fn ended(&self, shard: ShardId) {
         self.shards.lock().remove(&shard);
+    }
+}
+
+/// Renews the cursors of a query, until the future is dropped or none is left.
+async fn renew(router: Arc<RouterCore>, handle: u64, shards: Arc<Shards>) {
+    let request = &ShardRequest::KeepCursor { handle }.into();
+    loop {
+        router.env().sleep(RENEWAL_INTERVAL).await;
+        let deadline = router.deadline(RENEWAL_INTERVAL / 2);
+        let (router, shards) = (&router, shards.lock().clone());
+        if shards.is_empty() {
+            return;
+        }
+        let ask = |(shard, responder)| async move {
+            if let Responder::Replica(at) = responder {
+                // If the cursor is lost, the request for its next page says so.
+                let _unheard = router.ask_replica(shard, &at, request, deadline).await;
+            }
+        };
+        join_all(shards.into_iter().map(ask)).await;
     }
 }
 
@@ -76,7 +115,7 @@ impl Router {
         }
         let answer = self.ask(shard, request, deadline).await?;
         if let Some(handle) = handle {
-            handle.begun(shard, Responder::Replica(answer.at.clone()));
+            handle.answered(shard, &answer.at, &answer.response);
         }
         Ok(answer)
     }
@@ -84,7 +123,8 @@ impl Router {
 
 impl Drop for QueryHandle {
     fn drop(&mut self) {
-        for (shard, answerer) in std::mem::take(self.shards.get_mut()) {
+        let shards = std::mem::take(&mut *self.shards.lock());
+        for (shard, answerer) in shards {
             let router = self.router.clone();
             let timeout = self.timeout;
             let handle = self.number;
