@@ -151,9 +151,13 @@ impl Databases {
         database: String,
         field: String,
         after: Option<Seconds>,
+        unit: String,
     ) -> PyResult<Call> {
         let expiry = after.map_or_else(|| Expiry::at(&field), |age| Expiry::after(&field, age.0));
-        self.0.call(py, async move |it| Ok(it.database(&database).set_expiry(expiry).await?.into()))
+        self.0.call(py, async move |it| {
+            let note = it.database(&database).set_expiry_in(expiry, unit.parse()?).await?;
+            Ok(data!(note))
+        })
     }
 
     fn drop_expiry(&self, py: Python<'_>, database: String) -> PyResult<Call> {
@@ -194,7 +198,7 @@ fn constraints(all: &Constraints) -> Answer {
             Expiry::At { field } => (field, None),
             Expiry::After { field, age } => (field, Some(age.as_secs_f64())),
         };
-        json!({"field": field, "after": after, "backlog": it.backlog})
+        json!({"field": field, "after": after, "unit": it.unit.as_str(), "backlog": it.backlog})
     });
     let (unique, rules): (Vec<_>, Vec<_>) = (unique.collect(), rules.collect());
     Ok(data!({"unique": unique, "rules": rules, "expiry": expiry}))

@@ -110,6 +110,29 @@ def test_expiry_reads_stored_times(things):
     assert [it["_id"] for it in things.find()] == ["future"]
 
 
+def test_an_expiry_warns_of_seconds_and_takes_them_as_its_unit(things):
+    now = datetime.now(UTC).timestamp()
+    things.insert_many([{"_id": "past", "ends": now - 60}, {"_id": "future", "ends": now + 600}])
+    with pytest.warns(UserWarning, match="look like seconds"):
+        things.set_expiry("ends")
+    assert things.count() == 2
+
+    things.set_expiry("ends", unit="seconds")
+    assert things.constraints()["expiry"]["unit"] == "seconds"
+    assert [it["_id"] for it in things.find()] == ["future"]
+
+
+def test_an_expiry_warns_of_a_time_without_a_zone(things):
+    things.set_expiry("offer.ends")
+    naive = datetime(2999, 1, 1)
+    id = things.insert({"ends": naive, "offer": {"ends": naive.replace(tzinfo=UTC)}})
+    writes = [things.insert, lambda it: things.update(id, it), lambda it: things.insert_many([it])]
+    for write in writes:
+        with pytest.warns(UserWarning, match="'offer.ends' has a time without a zone") as found:
+            write({"offer": {"ends": naive}})
+        assert [it.filename for it in found] == [__file__]
+
+
 def test_scalars_of_numpy_and_pandas(things):
     pandas = pytest.importorskip("pandas")
     import numpy

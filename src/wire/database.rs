@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use psdb_core::client::{Constraints, DatabaseSummary, Expiry, IndexInfo};
+use psdb_core::client::{Constraints, DatabaseSummary, Expiry, ExpiryInfo, IndexInfo, TimeUnit};
 use psdb_core::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, IndexState, ShardStats};
 
 use crate::proto::v1;
@@ -87,18 +87,20 @@ pub fn from_constraints(constraints: &Constraints) -> v1::ListConstraintsRespons
     });
     v1::ListConstraintsResponse {
         unique: unique.collect(),
-        expiry: constraints.expiry.as_ref().map(|info| from_expiry(&info.expiry)),
+        expiry: constraints.expiry.as_ref().map(from_expiry),
         expiry_backlog: constraints.expiry.as_ref().map_or(0, |info| info.backlog),
         rules: rules.collect(),
     }
 }
 
-fn from_expiry(expiry: &Expiry) -> v1::Expiry {
-    match expiry {
-        Expiry::At { field } => v1::Expiry { field: field.clone(), age_millis: None },
+fn from_expiry(info: &ExpiryInfo) -> v1::Expiry {
+    let unit =
+        if info.unit == TimeUnit::default() { String::new() } else { info.unit.as_str().into() };
+    match &info.expiry {
+        Expiry::At { field } => v1::Expiry { field: field.clone(), age_millis: None, unit },
         Expiry::After { field, age } => {
             let age_millis = Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-            v1::Expiry { field: field.clone(), age_millis }
+            v1::Expiry { field: field.clone(), age_millis, unit }
         }
     }
 }

@@ -16,7 +16,7 @@ mod users;
 use std::time::Duration;
 
 use psdb::DocumentId;
-use psdb::client::Expiry;
+use psdb::client::{Expiry, TimeUnit};
 use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
 use psdb::query::pipeline::PipelineSpec;
 
@@ -305,6 +305,7 @@ pub(crate) enum Index {
 pub(crate) enum Constraint {
     SetExpiry {
         expiry: Expiry,
+        unit: TimeUnit,
         /// Do not ask for confirmation.
         yes: bool,
     },

@@ -20,23 +20,27 @@ impl Parser<'_> {
     fn set_expiry(&mut self) -> Parsed<Constraint> {
         let mut yes = self.flag("--yes")?;
         let field = self.word("a field that has a time")?;
-        if field.starts_with("after=") {
+        if field.starts_with("after=") || field.starts_with("unit=") {
             return Err(format!("a field comes before '{field}', such as _updated_at"));
         }
 
-        let mut after = None;
+        let (mut after, mut unit) = (None, None);
         while let Some(word) = self.tokens.word()? {
-            match word.strip_prefix("after=") {
-                Some(text) => once(&mut after, age("after", text)?, "'after'")?,
+            match word.split_once('=') {
+                Some(("after", text)) => once(&mut after, age("after", text)?, "'after'")?,
+                Some(("unit", text)) => {
+                    let wrong = |_| format!("'{text}' is no unit; write seconds or milliseconds");
+                    once(&mut unit, text.parse().map_err(wrong)?, "'unit'")?;
+                }
                 None if word == "--yes" => yes = true,
-                None => return Err(format!("unexpected '{word}'")),
+                _ => return Err(format!("unexpected '{word}'")),
             }
         }
         let expiry = match after {
             Some(age) => Expiry::After { field, age },
             None => Expiry::At { field },
         };
-        Ok(Constraint::SetExpiry { expiry, yes })
+        Ok(Constraint::SetExpiry { expiry, unit: unit.unwrap_or_default(), yes })
     }
 
     pub(super) fn rule(&mut self) -> Parsed<Constraint> {

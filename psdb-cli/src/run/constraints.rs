@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
-use psdb::client::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
+use psdb::client::{Constraints, Expiry, ExpiryInfo, Rule, TimeUnit, UniqueIndex};
 
 use super::indexes::field_list;
 use super::{Done, Runner};
 use crate::command::Constraint;
 use crate::output::Json;
 use crate::output::simple::{age, plural, table};
+use crate::settings::Format;
 
 /// How long a change of the expiry waits for the size of the backlog, which shrinks meanwhile.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,11 +22,8 @@ impl Runner {
         let database = self.client().database(&name);
         let in_database = ("database", Json::text(&name));
         match constraint {
-            Constraint::SetExpiry { expiry, .. } => {
-                let (Expiry::At { field } | Expiry::After { field, .. }) = expiry.clone();
-                self.change_expiry(&name, Some(expiry)).await?;
-                self.note_misspelt_field(&[field]).await;
-                Ok(())
+            Constraint::SetExpiry { expiry, unit, .. } => {
+                self.change_expiry(&name, Some((expiry, unit))).await
             }
             Constraint::DropExpiry => self.change_expiry(&name, None).await,
             Constraint::SetRule { name, lambda } => {
@@ -47,17 +45,23 @@ impl Runner {
     }
 
     /// Sets or drops the expiry, and says how many documents the old one had still to delete.
-    async fn change_expiry(&mut self, name: &str, new: Option<Expiry>) -> Done {
+    async fn change_expiry(&mut self, name: &str, new: Option<(Expiry, TimeUnit)>) -> Done {
         let client = self.client();
         let old = client.with_timeout(BACKLOG_TIMEOUT).database(name).constraints().await;
         let old = old.ok().and_then(|all| all.expiry);
-        let overdue = old.filter(|old| Some(&old.expiry) != new.as_ref()).map(|old| old.backlog);
+        let overdue =
+            old.filter(|old| Some((old.expiry.clone(), old.unit)) != new).map(|old| old.backlog);
 
         let database = client.database(name);
+        let mut note = None;
         let (mut text, stay) = match new {
-            Some(expiry) => {
-                let text = format!("Documents of '{name}' expire {}", when(&expiry));
-                database.set_expiry(expiry).await?;
+            Some((expiry, unit)) => {
+                let text = format!("Documents of '{name}' expire {}", when(&expiry, unit));
+                let (Expiry::At { field } | Expiry::After { field, .. }) = expiry.clone();
+                if let Some(general) = database.set_expiry_in(expiry, unit).await? {
+                    // This one can suggest another name.
+                    note = Some(self.misspelt_field(&[field]).await.unwrap_or(general));
+                }
                 (text, "stay until their new time")
             }
             None => {
@@ -72,7 +76,12 @@ impl Runner {
             text = format!("{text}; of about {documents} overdue, those not yet deleted {stay}");
             fields.push(("overdue", overdue.into()));
         }
-        self.output.answer("expiry", &text, fields)
+        fields.extend(note.iter().map(|note| ("note", Json::text(note))));
+        self.output.answer("expiry", &text, fields)?;
+        if let Some(note) = note.filter(|_| self.output.format() != Format::Json) {
+            self.output.note(&note);
+        }
+        Ok(())
     }
 
     /// Names the constraints of a database on standard error, if it has any.
@@ -87,10 +96,17 @@ impl Runner {
 }
 
 /// When documents expire, as the end of a sentence.
-fn when(expiry: &Expiry) -> String {
+fn when(expiry: &Expiry, unit: TimeUnit) -> String {
+    let unit = if unit == TimeUnit::default() {
+        String::new()
+    } else {
+        format!(" ({} since 1970)", unit.as_str())
+    };
     match expiry {
-        Expiry::At { field } => format!("at the time in '{field}'"),
-        Expiry::After { field, age: time } => format!("{} after the time in '{field}'", age(*time)),
+        Expiry::At { field } => format!("at the time in '{field}'{unit}"),
+        Expiry::After { field, age: time } => {
+            format!("{} after the time in '{field}'{unit}", age(*time))
+        }
     }
 }
 
@@ -104,12 +120,12 @@ fn rows(all: &Constraints) -> Vec<Vec<String>> {
         let definition = format!("{fields}{}{state}", condition.unwrap_or_default());
         vec!["unique".to_owned(), index.name.to_string(), definition]
     });
-    let expiry = all.expiry.iter().map(|ExpiryInfo { expiry, backlog, .. }| {
+    let expiry = all.expiry.iter().map(|ExpiryInfo { expiry, unit, backlog, .. }| {
         let backlog = match backlog {
             0 => String::new(),
             count => format!(" ({} overdue)", plural(*count, "documents")),
         };
-        vec!["expiry".to_owned(), String::new(), when(expiry) + &backlog]
+        vec!["expiry".to_owned(), String::new(), when(expiry, *unit) + &backlog]
     });
     let rule = |rule: &Rule| {
         vec!["rule".to_owned(), rule.name.clone(), rule.lambda.clone() + state(rule.is_ready)]
@@ -132,7 +148,12 @@ fn fields(all: &Constraints) -> Vec<(&'static str, Json)> {
             Expiry::After { field, age } => (field, Json::Raw(age.as_millis().to_string())),
         };
         let backlog = ("backlog", info.backlog.into());
-        Json::Object(vec![("field", Json::text(field)), ("after_millis", after), backlog])
+        Json::Object(vec![
+            ("field", Json::text(field)),
+            ("after_millis", after),
+            ("unit", Json::text(info.unit.as_str())),
+            backlog,
+        ])
     };
     let rule = |rule: &Rule| {
         Json::Object(vec![

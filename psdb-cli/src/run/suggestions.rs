@@ -79,12 +79,17 @@ impl Runner {
 
     /// Names a field of an index or an expiry that no document has, if one has a similar field.
     pub(super) async fn note_misspelt_field(&mut self, fields: &[String]) {
+        if let Some(text) = self.misspelt_field(fields).await {
+            self.output.note(&text);
+        }
+    }
+
+    /// The sentence of [`Runner::note_misspelt_field`].
+    pub(super) async fn misspelt_field(&self, fields: &[String]) -> Option<String> {
         let (lambdas, paths): (Vec<String>, Vec<String>) =
             fields.iter().cloned().partition(|field| FieldPath::is_lambda(field));
         let lambdas = [lambdas, self.lambdas.clone()].concat();
-        if let Some(text) = self.unknown_field(&lambdas, &paths, Doubt::Slight).await {
-            self.output.note(&text);
-        }
+        self.unknown_field(&lambdas, &paths, Doubt::Slight).await
     }
 
     /// The names of all databases; `None` if they do not arrive in time.

@@ -49,6 +49,7 @@ use crate::types::Address;
 use route::router::Router;
 use scope::Scope;
 
+pub use crate::query::time_field::TimeUnit;
 pub use admin::constraints::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 pub use admin::databases::{CreateDatabase, DatabaseSummary};
 pub use admin::indexes::{CreateIndex, IndexInfo};

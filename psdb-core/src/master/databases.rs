@@ -15,11 +15,12 @@ use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse,
 };
+use crate::query::time_field::TimeUnit;
 use crate::sharding::RingSpec;
 use crate::sharding::default_shards;
 use crate::sorted::SortedMap;
 use crate::types::{
-    Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
+    Error, Feature, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
 };
 
 /// How long the answer to a change of indexes waits until the shards know of it.
@@ -38,6 +39,11 @@ impl Core {
             && OwnDatabase::named(name).is_none()
         {
             validate_database_name(name)?;
+        }
+        if let MasterRequest::Redefine { wanted, .. } = &request
+            && wanted.iter().any(|definition| definition.time_unit() != TimeUnit::default())
+        {
+            self.require(Feature::ExpiryUnits, timeout).await?;
         }
         let (id, command) = self.command_for(metadata, request)?;
         let response = self.propose_once(sender.write(id), &command, timeout).await?;

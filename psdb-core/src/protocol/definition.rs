@@ -4,7 +4,7 @@
 //! backups. On that way each is an [`IndexDefinition`], because the released messages have that
 //! type. [`IndexDefinition::meaning`] reads it, and `into` writes it.
 //!
-//! Invariant: the entries of an index depend only on its name and its paths.
+//! Invariant: the entries of an index depend only on its name, its paths and its unit.
 //!
 //! **See also:** `previous::definitions` for the translation, and `client::admin::redefine` for the
 //! steps that set a constraint.
@@ -13,6 +13,7 @@ use super::previous::definitions::without_marks;
 use super::{FeedSettings, IndexDefinition, IndexStatus};
 use crate::codec::RESERVED_FIELDS;
 use crate::query::Predicate;
+use crate::query::time_field::TimeUnit;
 use crate::types::{Error, FieldPath, Limits, Result, validate_defined_path, validate_rule_name};
 
 /// One definition of a database. Its lambdas come from [`Predicate::checked`].
@@ -51,6 +52,8 @@ pub enum Definition<'a> {
         path: &'a str,
         /// What is added to it.
         age_millis: Option<u64>,
+        /// What a number in the field counts.
+        unit: TimeUnit,
     },
     /// The feed of changes.
     Feed(FeedSettings),
@@ -165,8 +168,17 @@ impl IndexDefinition {
 
     /// The path of expiry, and the age in milliseconds if it has one.
     pub(crate) fn expiry(&self) -> Option<(&str, Option<u64>)> {
-        let Definition::Expiry { path, age_millis } = self.meaning() else { return None };
+        let Definition::Expiry { path, age_millis, .. } = self.meaning() else { return None };
         Some((path, age_millis))
+    }
+
+    /// The unit of an expiry. Any other definition has the default.
+    pub(crate) fn time_unit(&self) -> TimeUnit {
+        if let Definition::Expiry { unit, .. } = self.meaning() {
+            unit
+        } else {
+            TimeUnit::default()
+        }
     }
 
     /// The settings of the feed.
@@ -246,7 +258,7 @@ impl IndexDefinition {
                 validate_rule_name(name)?;
                 Predicate::checked(lambda).map(drop)
             }
-            Definition::Expiry { path, age_millis } => check_expiry(path, age_millis),
+            Definition::Expiry { path, age_millis, .. } => check_expiry(path, age_millis),
             Definition::Feed(FeedSettings { age_millis, bytes, .. }) => {
                 if u128::from(age_millis) < Limits::FEED_AGE_MIN.as_millis()
                     || bytes < Limits::FEED_BYTES_MIN

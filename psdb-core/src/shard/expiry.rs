@@ -21,7 +21,7 @@ use crate::codec::EncodedDocument;
 use crate::codec::entry::id_in;
 use crate::codec::key::{NUMBER, encode_constant};
 use crate::protocol::{Cause, IndexDefinition};
-use crate::query::time_field::time_at;
+use crate::query::time_field::{TimeUnit, time_at};
 use crate::query::{Direction, Source as _};
 use crate::raft::{Position, StateError};
 use crate::storage::{self, Store};
@@ -44,6 +44,7 @@ pub enum Expiring {
 /// When the documents of a database expire.
 pub(crate) struct Lifetime {
     pub(crate) path: FieldPath,
+    unit: TimeUnit,
     age_millis: u64,
 }
 
@@ -52,13 +53,17 @@ impl Lifetime {
     pub(crate) fn among(definitions: &[IndexDefinition]) -> Option<Lifetime> {
         definitions.iter().find_map(|definition| {
             let (path, age_millis) = definition.expiry()?;
-            Some(Lifetime { path: FieldPath::new(path), age_millis: age_millis.unwrap_or(0) })
+            Some(Lifetime {
+                path: FieldPath::new(path),
+                unit: definition.time_unit(),
+                age_millis: age_millis.unwrap_or(0),
+            })
         })
     }
 
     /// Whether the time of a document has passed.
     pub(crate) fn is_over(&self, document: &EncodedDocument, now: Timestamp) -> bool {
-        let time = time_at(&self.path, document.root());
+        let time = time_at(&self.path, self.unit, document.root());
         time.is_some_and(|time| time.0.saturating_add(self.age_millis) <= now.0)
     }
 }
@@ -72,7 +77,7 @@ struct Due<'a> {
 
 impl Due<'_> {
     fn has(&self, document: &EncodedDocument) -> bool {
-        let time = |path| time_at(path, document.root());
+        let time = |path| time_at(path, self.index.definition.time_unit(), document.root());
         self.index.fields.paths().first().and_then(time).is_some_and(|time| time <= self.last)
     }
 

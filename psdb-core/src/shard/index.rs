@@ -140,9 +140,10 @@ impl Index {
         let compile =
             if is_outdated { index_lambda::compile_earlier } else { index_lambda::compile };
         let fields = match definition.expiry() {
-            Some((path, _)) => {
-                IndexedFields::computed(path, time_field::compile(FieldPath::new(path)))
-            }
+            Some((path, _)) => IndexedFields::computed(
+                path,
+                time_field::compile(FieldPath::new(path), definition.time_unit()),
+            ),
             None => IndexedFields::new(definition.key_fields().iter().map(String::as_str))
                 .with_lambdas(compile),
         };

@@ -70,8 +70,9 @@ impl Database {
         self.unique = UniqueKey::all(&mut definitions.iter());
         let mut known = std::mem::take(&mut self.indexes);
         for definition in definitions {
-            let ordinary = definition.ordinary();
-            let same = known.iter().position(|index| index.definition.ordinary() == ordinary);
+            let entries_of = |it: &IndexDefinition| (it.ordinary(), it.time_unit());
+            let wanted = entries_of(&definition);
+            let same = known.iter().position(|index| entries_of(&index.definition) == wanted);
             let index = match same {
                 Some(at) => Index { definition: Arc::new(definition), ..known.swap_remove(at) },
                 None => self.new_index(definition, level),

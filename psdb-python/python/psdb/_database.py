@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from functools import partial
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
 
 from . import _arguments, _native
@@ -34,13 +35,16 @@ from ._pipeline import Pipeline
 from ._reports import Constraints, FeedInfo, FieldInfo, ImportReport, IndexInfo, Plan, UndoReport
 from ._results import Page, Results
 from ._runner import Runner, nothing, same
-from ._warnings import Skipped, counted, warn_of_skipped
+from ._warnings import Skipped, counted, noted, warn_of_missing_zone, warn_of_skipped
 
 if TYPE_CHECKING:
     from ._transaction import Snapshot, Transaction
 
 T = TypeVar("T")
 V = TypeVar("V")
+
+# How many documents of `insert_many` are checked for times without a zone.
+_CHECKED_DOCUMENTS = 100
 
 
 class Database(Generic[T]):
@@ -65,7 +69,8 @@ class Database(Generic[T]):
 
     def insert(self, document: T) -> str:
         """Inserts a document, and returns its `_id`. One without an `_id` gets a new one."""
-        return self._run(self._documents.insert(_arguments.document(document, self._model)))
+        fields = _arguments.document(document, self._model)
+        return self._run(self._documents.insert(fields), self._checking([fields], str))
 
     def insert_many(self, documents: Iterable[T], *, atomic: bool = False) -> list[str]:
         """Inserts documents, and returns their ids.
@@ -78,7 +83,9 @@ class Database(Generic[T]):
         if hasattr(documents, "to_dict"):
             raise InvalidValue('for the rows of a DataFrame, pass frame.to_dict("records")')
         checked = (_arguments.document(it, self._model) for it in documents)
-        return self._run(self._documents.insert_many(checked, atomic))
+        first = list(islice(checked, _CHECKED_DOCUMENTS))
+        call = self._documents.insert_many(chain(first, checked), atomic)
+        return self._run(call, self._checking(first, list))
 
     @overload
     def update(
@@ -139,7 +146,8 @@ class Database(Generic[T]):
         patch = {} if patch is None else patch
         options = (unset, upsert, if_version, if_created_at, returning)
         write, _ = change(self._model, "update", patch, parameters, *options)
-        return self._run(self._documents.write_one(id, write), self._written)
+        call = self._documents.write_one(id, write)
+        return self._run(call, self._checking([patch], self._written))
 
     @overload
     def replace(
@@ -191,7 +199,8 @@ class Database(Generic[T]):
         """Replaces all fields. A document that has its `_version` must not have changed since."""
         options = (upsert, if_version, if_created_at, returning)
         write, _ = change(self._model, "replace", document, parameters, (), *options)
-        return self._run(self._documents.write_one(id, write), self._written)
+        call = self._documents.write_one(id, write)
+        return self._run(call, self._checking([document], self._written))
 
     @overload
     def delete(
@@ -227,7 +236,8 @@ class Database(Generic[T]):
     def upsert_by(self, index: str, fields: T | Mapping[str, object]) -> str:
         """Updates or inserts the document with these values of a unique index. Returns its id."""
         patch = fields_to_set(fields, self._model)
-        return self._run(self._documents.upsert_by(stored_path(self._model, index), patch))
+        call = self._documents.upsert_by(stored_path(self._model, index), patch)
+        return self._run(call, self._checking([patch], str))
 
     def find_and_update(
         self,
@@ -243,7 +253,8 @@ class Database(Generic[T]):
         """Updates the first document that matches, and returns it. No two callers get the same."""
         write, taken = change(self._model, "update", patch, parameters, unset, returning=returning)
         first = query(self._model, filter, None, sort, descending, taken=taken)
-        return self._run(self._documents.write_first(first, write), self._written)
+        call = self._documents.write_first(first, write)
+        return self._run(call, self._checking([patch], self._written))
 
     def find_and_delete(
         self,
@@ -264,7 +275,8 @@ class Database(Generic[T]):
         """Updates all documents that match, one by one. Returns how many were changed."""
         write, taken = change(self._model, "update", patch, parameters)
         matching = query(self._model, _given(filter), None, taken=taken)
-        return self._run(self._documents.write_all(matching, write), counted)
+        call = self._documents.write_all(matching, write)
+        return self._run(call, self._checking([patch], counted))
 
     def delete_many(self, filter: Lambda[T], *, parameters: Parameters = None) -> int:
         """Deletes all documents that match, one by one. Returns how many were deleted."""
@@ -461,10 +473,20 @@ class Database(Generic[T]):
         """Deletes a rule."""
         return self._run(self._definitions().drop_rule(self.name, name), nothing)
 
-    def set_expiry(self, field: str, *, after: Seconds | None = None) -> None:
-        """Deletes each document at the time in its `field`, or this long after that time."""
+    def set_expiry(
+        self,
+        field: str,
+        *,
+        after: Seconds | None = None,
+        unit: Literal["milliseconds", "seconds"] = "milliseconds",
+    ) -> None:
+        """Deletes each document at the time in its `field`, or this long after that time.
+
+        A number in the field counts `unit` since 1970; `time.time()` has seconds. Warns if the
+        expiry does not seem to fit the documents.
+        """
         path = stored_path(self._model, field)
-        return self._run(self._definitions().set_expiry(self.name, path, after), nothing)
+        return self._run(self._definitions().set_expiry(self.name, path, after, unit), noted)
 
     def drop_expiry(self) -> None:
         """Stops the expiry of documents."""
@@ -608,6 +630,16 @@ class Database(Generic[T]):
 
     def _one(self, document: object) -> T | None:
         return None if document is None else self._read(document)
+
+    def _checking(self, written: list[object], decode: Callable[[Any], V]) -> Callable[[Any], V]:
+        """Adds a check to `decode`. It runs after the write, when the client knows the expiry."""
+
+        def checked(result: Any) -> V:
+            if path := self._documents.expiry_path():
+                warn_of_missing_zone(path, written)
+            return decode(result)
+
+        return checked
 
     def _written(self, document: object) -> T | None:
         try:

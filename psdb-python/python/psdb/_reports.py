@@ -54,6 +54,7 @@ class ExpiryInfo(TypedDict):
 
     field: str
     after: float | None
+    unit: Literal["milliseconds", "seconds"]
     backlog: int
 
 

@@ -1,6 +1,7 @@
 //! `DatabaseService`: creates, lists, changes and deletes databases, their indexes and their
 //! constraints. The shards build the indexes themselves.
 
+use psdb::client::TimeUnit;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_server::DatabaseService;
 use psdb::protocol::{Need, Operation};
@@ -177,12 +178,15 @@ impl DatabaseService for Api {
     ) -> Answer<v1::SetExpiryResponse> {
         let v1::SetExpiryRequest { database, expiry, .. } = request.get_ref();
         let database = self.admit(&request).await?.database(database);
-        let expiry = database::to_expiry(expiry.clone().unwrap_or_default());
-        database
-            .set_expiry(expiry)
+        let expiry = expiry.clone().unwrap_or_default();
+        let unit =
+            if expiry.unit.is_empty() { Ok(TimeUnit::default()) } else { expiry.unit.parse() };
+        let unit = unit.map_err(|error| fields::failed_in(&error, "expiry.unit"))?;
+        let note = database
+            .set_expiry_in(database::to_expiry(expiry), unit)
             .await
             .map_err(|error| fields::failed_setting(&error, "expiry"))?;
-        Ok(Response::new(v1::SetExpiryResponse {}))
+        Ok(Response::new(v1::SetExpiryResponse { note: note.unwrap_or_default() }))
     }
 
     async fn delete_expiry(

@@ -16,6 +16,7 @@ use crate::protocol::calls;
 use crate::protocol::{
     Definition, DefinitionName, IndexDefinition, VIOLATOR_EXAMPLES, shard_calls,
 };
+use crate::query::time_field::TimeUnit;
 use crate::query::{Lambda, Predicate};
 use crate::transport::BoxFuture;
 use crate::types::{
@@ -63,7 +64,8 @@ pub struct Rule {
 /// When a document expires.
 ///
 /// The field has a time as ISO 8601 text, in UTC unless it has an offset, or as milliseconds since
-/// 1970 from 10^11 on. A document without such a value never expires.
+/// 1970 from 10^11 on. A document without such a value never expires. For seconds, call
+/// [`Database::set_expiry_in`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// At the time in a field.
@@ -86,6 +88,8 @@ pub enum Expiry {
 pub struct ExpiryInfo {
     /// When its documents expire.
     pub expiry: Expiry,
+    /// What the numbers in its field count.
+    pub unit: TimeUnit,
     /// About how many documents are not deleted yet, although their time has passed.
     pub backlog: u64,
 }
@@ -101,7 +105,7 @@ impl Expiry {
         Expiry::After { field: field.into(), age }
     }
 
-    fn definition(&self) -> Result<IndexDefinition> {
+    fn definition(&self, unit: TimeUnit) -> Result<IndexDefinition> {
         let (field, age) = match self {
             Expiry::At { field } => (field, None),
             Expiry::After { field, age } => (field, Some(age.as_nanos().div_ceil(1_000_000))),
@@ -109,7 +113,7 @@ impl Expiry {
         let path = IndexDefinition::for_constraint(Some("expiry"), std::slice::from_ref(field))?;
         let path = path.fields.concat();
         let age_millis = age.map(|age| u64::try_from(age).unwrap_or(u64::MAX));
-        IndexDefinition::from(Definition::Expiry { path: &path, age_millis }).checked()
+        IndexDefinition::from(Definition::Expiry { path: &path, age_millis, unit }).checked()
     }
 
     fn of(definition: &IndexDefinition) -> Option<Expiry> {
@@ -203,9 +207,24 @@ impl<T: FromDocument> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn set_expiry(&self, expiry: Expiry) -> Result<()> {
-        let (database, wanted) = (self.untyped(), expiry.definition()?);
-        let define = database.define_expiry(Some(wanted.clone()));
-        database.once(LongChange::Define(&wanted), define).await.map(drop)
+        let (database, wanted) = (self.untyped(), expiry.definition(TimeUnit::default())?);
+        database.define_expiry_once(&wanted).await
+    }
+
+    /// As [`Database::set_expiry`], with the unit of the numbers in the field.
+    ///
+    /// Returns a sentence for people if the expiry does not seem to fit the documents: none has the
+    /// field or a time in it, the numbers look like another unit, or times have no zone. The expiry
+    /// is set all the same.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::set_expiry`].
+    pub async fn set_expiry_in(&self, expiry: Expiry, unit: TimeUnit) -> Result<Option<String>> {
+        let (database, wanted) = (self.untyped(), expiry.definition(unit)?);
+        // Afterwards only the documents would be left that do not expire.
+        let note = database.expiry_note(&wanted).await;
+        database.define_expiry_once(&wanted).await.map(|()| note)
     }
 
     /// Ends expiry, if the database has it. When this returns, no document expires any more.
@@ -220,6 +239,12 @@ impl<T: FromDocument> Database<T> {
 }
 
 impl Database {
+    async fn define_expiry_once(&self, wanted: &IndexDefinition) -> Result<()> {
+        self.once(LongChange::Define(wanted), self.define_expiry(Some(wanted.clone())))
+            .await
+            .map(drop)
+    }
+
     #[inline(never)]
     fn read_constraints(&self) -> BoxFuture<'_, Result<Constraints>> {
         Box::pin(async move {
@@ -229,7 +254,8 @@ impl Database {
                 if let Some((name, lambda)) = definition.rule() {
                     found.rules.push(Rule { name: name.into(), lambda: lambda.into(), is_ready });
                 } else if let Some(expiry) = Expiry::of(&definition) {
-                    found.expiry = Some(ExpiryInfo { expiry, backlog: self.backlog().await? });
+                    let (unit, backlog) = (definition.time_unit(), self.backlog().await?);
+                    found.expiry = Some(ExpiryInfo { expiry, unit, backlog });
                 } else if definition.is_unique() {
                     let condition = definition.condition().map(str::to_owned);
                     let IndexDefinition { name, fields } = definition.shown();

@@ -5,6 +5,7 @@ pub(super) mod access;
 mod activity;
 pub(super) mod constraints;
 pub(super) mod databases;
+mod expiry_note;
 pub(super) mod indexes;
 pub(super) mod lock;
 pub(super) mod own_databases;

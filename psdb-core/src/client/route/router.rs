@@ -425,6 +425,11 @@ impl RouterCore {
         })
     }
 
+    /// The route to a database, if it is known without a request.
+    pub(crate) fn known_route(&self, name: &str) -> Option<Arc<Route>> {
+        self.cache.route(name)
+    }
+
     /// Whether a database is known to have a unique index.
     pub(crate) fn has_unique_index(&self, name: &str) -> bool {
         self.cache.route(name).is_some_and(|route| !route.unique.is_empty())

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | unique index | its own | its paths, `··unique`, and perhaps `··if LAMBDA` |
 //! | rule | `·rule NAME` | `··rule LAMBDA` |
-//! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` |
+//! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` and `··seconds` |
 //! | feed | `·feed` | `··feed ID MILLISECONDS BYTES SHARDS` |
 //!
 //! A pending constraint also has the mark `··pending ATTEMPT`, and then `··ordinary` if its index
@@ -18,6 +18,7 @@
 //! differently, and `IndexDefinition::checked` refuses it for that.
 
 use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition, Pending};
+use crate::query::time_field::TimeUnit;
 use crate::types::IndexName;
 
 const MARK: &str = "\0\0";
@@ -26,6 +27,7 @@ const CONDITION: &str = "\0\0if ";
 const RULE: &str = "\0\0rule ";
 const EXPIRY: &str = "\0\0expiry";
 const AGE: &str = "\0\0age ";
+const SECONDS: &str = "\0\0seconds";
 const FEED: &str = "\0\0feed ";
 const PENDING: &str = "\0\0pending ";
 const WAS_ORDINARY: &str = "\0\0ordinary";
@@ -75,6 +77,8 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
         let pending = number(PENDING)
             .map(|attempt| Pending { attempt, was_ordinary: mark(WAS_ORDINARY).is_some() });
 
+        let unit = mark(SECONDS).map_or(TimeUnit::Milliseconds, |_| TimeUnit::Seconds);
+
         let defined = match DefinitionName::from(&carried.name) {
             DefinitionName::Index(name) => mark(UNIQUE).map(|_| Definition::Unique {
                 name,
@@ -88,7 +92,7 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
             }
             DefinitionName::Expiry => mark(EXPIRY)
                 .and(fields.first())
-                .map(|path| Definition::Expiry { path, age_millis: number(AGE) }),
+                .map(|path| Definition::Expiry { path, age_millis: number(AGE), unit }),
             DefinitionName::Feed => mark(FEED).and_then(feed_settings).map(Definition::Feed),
         };
         defined.unwrap_or(Definition::Index { name, fields })
@@ -112,9 +116,10 @@ impl From<Definition<'_>> for IndexDefinition {
                 carried.extend(condition.map(|lambda| format!("{CONDITION}{lambda}")));
             }
             Definition::Rule { lambda, .. } => carried.push(format!("{RULE}{lambda}")),
-            Definition::Expiry { path, age_millis } => {
+            Definition::Expiry { path, age_millis, unit } => {
                 carried.extend([path.into(), EXPIRY.into()]);
                 carried.extend(age_millis.map(|age| format!("{AGE}{age}")));
+                carried.extend((unit == TimeUnit::Seconds).then(|| SECONDS.into()));
             }
             Definition::Feed(FeedSettings { id, age_millis, bytes, shards }) => {
                 carried.push(format!("{FEED}{id} {age_millis} {bytes} {shards}"));

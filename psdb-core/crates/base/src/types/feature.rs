@@ -46,6 +46,8 @@ pub enum Feature {
     TokensWithNow,
     /// A place in a wait queue needs repeated requests, and can be for the matches of a filter.
     PolledQueues,
+    /// The numbers of an expiry can be seconds.
+    ExpiryUnits,
 }
 
 impl Feature {
@@ -67,7 +69,8 @@ impl Feature {
             | Feature::ShardRecovery
             | Feature::CrossDatabaseMarks
             | Feature::TokensWithNow
-            | Feature::PolledQueues => 5,
+            | Feature::PolledQueues
+            | Feature::ExpiryUnits => 5,
         }
     }
 
@@ -83,6 +86,7 @@ impl Feature {
             Feature::KeyContents => "reserving an idempotency key",
             Feature::DeletionById => "deleting a database by its id",
             Feature::DatabaseReceipts => "a receipt that belongs to a database",
+            Feature::ExpiryUnits => "an expiry in seconds",
             _ => "this request",
         }
     }

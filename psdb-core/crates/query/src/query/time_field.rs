@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a text that `datetime.fromisoformat` reads | that time; in UTC if it has no offset |
 //! | a number from 10^11 on | these milliseconds since 1970 |
+//! | with the unit of seconds, a number from 10^8 on | these seconds since 1970 |
 //! | anything else, or nothing | none |
 //!
 //! A smaller number is a time before March 1973. It is more likely a count of seconds, or a 0 for
@@ -11,44 +12,100 @@
 //!
 //! Every replica computes these times for its index, so they are a part of the on-disk format.
 
+use std::str::FromStr;
 use std::sync::Arc;
 
 use super::index_lambda::holding;
 use crate::codec::ObjectRef;
 use crate::codec::document::ValueRef;
 use crate::codec::entry::Compute;
-use crate::types::{FieldPath, Timestamp, Value};
+use crate::types::{Error, FieldPath, Timestamp, Value};
+
+/// What the numbers in the field of an expiry count, since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TimeUnit {
+    /// Milliseconds, as in JavaScript and Java.
+    #[default]
+    Milliseconds,
+    /// Seconds, as Python's `time.time()` and JSON Web Tokens have them.
+    Seconds,
+}
+
+impl TimeUnit {
+    /// Its name in commands and in JSON: `milliseconds` or `seconds`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            TimeUnit::Milliseconds => "milliseconds",
+            TimeUnit::Seconds => "seconds",
+        }
+    }
+
+    fn millis(self) -> u32 {
+        match self {
+            TimeUnit::Milliseconds => 1,
+            TimeUnit::Seconds => 1_000,
+        }
+    }
+}
+
+impl FromStr for TimeUnit {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<TimeUnit, Error> {
+        match text.to_ascii_lowercase().as_str() {
+            "milliseconds" | "ms" => Ok(TimeUnit::Milliseconds),
+            "seconds" | "s" => Ok(TimeUnit::Seconds),
+            _ => Err(Error::InvalidRequest {
+                reason: format!(
+                    "'{text:.60}' is no unit of an expiry; write seconds or milliseconds"
+                ),
+            }),
+        }
+    }
+}
 
 /// The time at `path`, if there is one.
 #[doc(hidden)]
-pub fn time_at(path: &FieldPath, document: ObjectRef<'_>) -> Option<Timestamp> {
-    let value = path.names().try_fold(ValueRef::Object(document), |value, name| match value {
-        ValueRef::Object(object) => object.get(name),
-        _ => None,
-    });
-    time_in(value?)
+pub fn time_at(path: &FieldPath, unit: TimeUnit, document: ObjectRef<'_>) -> Option<Timestamp> {
+    time_in(value_at(path, document)?, unit)
 }
 
-fn time_in(value: ValueRef<'_>) -> Option<Timestamp> {
+/// The value at `path`, which leads only through objects.
+#[doc(hidden)]
+pub fn value_at<'d>(path: &FieldPath, document: ObjectRef<'d>) -> Option<ValueRef<'d>> {
+    path.names().try_fold(ValueRef::Object(document), |value, name| match value {
+        ValueRef::Object(object) => object.get(name),
+        _ => None,
+    })
+}
+
+/// The time that a value means, if any.
+#[doc(hidden)]
+pub fn time_in(value: ValueRef<'_>, unit: TimeUnit) -> Option<Timestamp> {
     match value {
         ValueRef::Str(text) => Timestamp::from_iso(text),
-        ValueRef::Int(number) => Timestamp::from_large(u64::try_from(number).ok()?),
-        ValueRef::Float(number) => Timestamp::from_large(number.ceil() as u64),
+        ValueRef::Int(number) => {
+            Timestamp::from_large(u64::try_from(number).ok()?.saturating_mul(unit.millis().into()))
+        }
+        ValueRef::Float(number) => {
+            Timestamp::from_large((number * f64::from(unit.millis())).ceil() as u64)
+        }
         _ => None,
     }
 }
 
 /// Computes the values of an index of these times, in milliseconds.
 #[doc(hidden)]
-pub fn compile(path: FieldPath) -> Compute {
-    Compute(Arc::new(move |document| holding(Value::Int(time_at(&path, document)?.0.into()))))
+pub fn compile(path: FieldPath, unit: TimeUnit) -> Compute {
+    Compute(Arc::new(move |document| holding(Value::Int(time_at(&path, unit, document)?.0.into()))))
 }
 
 #[cfg(test)]
 mod tests {
     //! Proves which values are times. The expected ones are those of Python's `timestamp()`.
 
-    use super::time_at;
+    use super::{TimeUnit, time_at};
     use crate::codec::EncodedDocument;
     use crate::types::{FieldPath, Limits};
 
@@ -77,7 +134,11 @@ mod tests {
         ] {
             let text = format!(r#"{{"a": {{"b": {json}}}}}"#);
             let document = EncodedDocument::from_json(text.as_bytes(), &Limits::DEFAULT);
-            let time = time_at(&FieldPath::new("a.b"), document.expect("valid").root());
+            let time = time_at(
+                &FieldPath::new("a.b"),
+                TimeUnit::Milliseconds,
+                document.expect("valid").root(),
+            );
             assert_eq!(time.map(|time| time.0), millis, "{json}");
         }
     }
