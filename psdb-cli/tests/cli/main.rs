@@ -22,6 +22,7 @@ mod lambdas;
 mod locks;
 mod members;
 mod missing_directory;
+mod models;
 mod offline;
 mod pipelines;
 mod prepared;

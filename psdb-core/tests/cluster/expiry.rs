@@ -226,3 +226,53 @@ async fn wrong_expiry_is_refused() {
     notes.insert_one(&json!({"at": "1970-01-01"})).await.expect("inserts");
     assert_eq!(notes.count_all().await.expect("counts").count, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_that_does_not_fit_the_documents_has_a_note() -> psdb_core::Result<()> {
+    use psdb_core::client::TimeUnit::{Milliseconds, Seconds};
+
+    let cluster = three_and_three(1).start().await?;
+    let later = cluster.env().now().0 + 3_600_000;
+    let cases = [
+        (json!({"a": {"b": later}}), Milliseconds, None),
+        (json!({"a": {"b": later / 1_000}}), Seconds, None),
+        (json!({"a": {"b": "2999-01-01"}}), Seconds, None),
+        (json!({"a": {"b": "2999-01-01T10:00-05:00"}}), Milliseconds, None),
+        (json!({"a": {"b": later / 1_000}}), Milliseconds, Some("look like seconds")),
+        (json!({"a": {"b": later}}), Seconds, Some("look like milliseconds")),
+        (json!({"a": {"b": "tomorrow"}}), Milliseconds, Some("is a time")),
+        (json!({"a": {"c": later}}), Milliseconds, Some("no document has")),
+        (json!({"a": {"b": "2999-01-01T10:00"}}), Milliseconds, Some("without a zone")),
+    ];
+    for (number, (document, unit, expected)) in cases.into_iter().enumerate() {
+        let database = cluster.client().create_database(&format!("t{number}")).await?;
+        assert_eq!(database.set_expiry_in(Expiry::at("a.b"), unit).await?, None, "it is empty");
+        // The document is not among the first ones.
+        database.insert_all(vec![json!({}); 1_200 * (number % 2)]).await?;
+        database.insert_one(&document).await?;
+        let note = database.set_expiry_in(Expiry::at("a.b"), unit).await?;
+        assert_eq!(note.is_some(), expected.is_some(), "{document}: {note:?}");
+        assert!(note.zip(expected).is_none_or(|(note, part)| note.contains(part)), "{document}");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_unit_applies_to_the_documents_that_are_there() -> psdb_core::Result<()> {
+    use psdb_core::client::TimeUnit;
+
+    let cluster = three_and_three(1).start().await?;
+    let sessions = cluster.client().create_database("sessions").await?;
+    let now = cluster.env().now().0 as f64 / 1_000.0;
+    sessions.set_expiry(Expiry::at("exp")).await?;
+    sessions.insert_all([now - 0.5, now + 100.5, 0.0].map(|exp| json!({"exp": exp}))).await?;
+    assert_eq!(sessions.count_all().await?.count, 3);
+
+    sessions.set_expiry_in(Expiry::at("exp"), TimeUnit::Seconds).await?;
+    assert_eq!(sessions.count_all().await?.count, 2);
+    restart_everything(&cluster).await;
+    cluster.env().sleep(Duration::from_secs(101)).await;
+    assert_eq!(sessions.count_all().await?.count, 1, "0 means never");
+    assert_eq!(sessions.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Seconds));
+    Ok(())
+}

@@ -261,3 +261,74 @@ async fn a_full_disk_refuses_what_the_feed_cannot_keep() -> Result<()> {
     notes.disable_feed().await?;
     notes.delete_one(&ids[0]).await.map(drop)
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_document_that_exceeds_a_limit_of_the_filter_is_skipped_and_named() -> Result<()> {
+    const FILTER: &str = r"lambda d: re.search(r'\w+@\w+\.com', d['text'])";
+    let cluster = Cluster::open_in(Env::simulated(1, SimDisk::new()), "/data").await?;
+    let notes = cluster.client().create_database("notes").shards(1).await?;
+    notes.enable_feed(Retention::default()).await?;
+    let start = notes.feed_token().await?;
+    for (id, text) in [
+        ("a", "a@b.com".into()),
+        ("log", "a pasted log ".repeat(300_000)),
+        ("z", "y@z.com".to_owned()),
+    ] {
+        notes.insert_one(&json!({"_id": id, "text": text})).await?;
+    }
+
+    let mut feed = notes.watch().filter(FILTER).after(&start).await?;
+    assert_eq!(take(&mut feed, 2).await?, ["insert a - -", "insert z - -"]);
+    let mut live = notes.live(FILTER).await?;
+    assert_eq!(take(&mut live, 2).await?, ["snapshot a - -", "snapshot z - -", "ready - - -"]);
+    for skipped in [feed.skipped(), live.skipped()] {
+        assert_eq!((skipped.count, skipped.first.map(|(id, _)| id)), (1, Some("log".into())));
+    }
+
+    let mut strict = notes.watch().filter(FILTER).strict().after(&start).await?;
+    assert_eq!(take(&mut strict, 1).await?, ["insert a - -"]);
+    let ended = events(&mut strict).await.expect_err("it is strict");
+    assert!(matches!(&ended, Error::QueryLimit { limit } if limit.contains("'log'")), "{ended}");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resumed_live_query_has_its_first_now() -> Result<()> {
+    const OPEN: &str = "lambda d: datetime.fromisoformat(d['ends']) > now";
+    let (cluster, notes) = embedded().await?;
+    let ends = psdb_core::Timestamp(cluster.env().now().0 + 5_000).to_string();
+    notes.insert_all(["a", "b"].map(|id| json!({"_id": id, "ends": ends}))).await?;
+    let mut live = notes.live(OPEN).await?;
+    take(&mut live, 2).await?;
+
+    cluster.env().sleep(Duration::from_secs(10)).await;
+    for id in ["a", "b"] {
+        notes.delete_one(&id.into()).await?;
+        live = notes.live(OPEN).after(token(&live)).await?;
+        assert_eq!(take(&mut live, 1).await?, [format!("leave {id} - -")]);
+    }
+    Ok(())
+}
+
+/// Together they would have 400 MiB of pages, so the first ones lose theirs.
+#[tokio::test(start_paused = true)]
+async fn readers_that_lose_their_pages_miss_and_repeat_nothing() -> Result<()> {
+    let (_cluster, notes) = embedded().await?;
+    let (start, text) = (notes.feed_token().await?, "x".repeat(100_000));
+    let ids = notes.insert_all((0..40).map(|_| json!({"text": text}))).await?;
+    let mut expected: Vec<_> = ids.iter().map(|it| format!("insert {} - -", it.id)).collect();
+    expected.sort();
+
+    let mut readers = Vec::new();
+    for _ in 0..200 {
+        let mut feed = notes.watch().after(&start).await?;
+        let first = take(&mut feed, 2).await?;
+        readers.push((feed, first));
+    }
+    for (mut feed, mut seen) in readers.into_iter().step_by(20) {
+        seen.extend(take(&mut feed, 38).await?);
+        seen.sort();
+        assert_eq!(seen, expected);
+    }
+    Ok(())
+}

@@ -83,6 +83,7 @@ mod undo;
 mod unique;
 mod unusable;
 mod update_many;
+mod waits;
 mod workers;
 
 use std::future::Future;

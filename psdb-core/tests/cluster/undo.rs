@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use psdb_core::client::{EventKind, FeedPlace, NamedRequest, Retention, Undo, UndoReport};
+use psdb_core::client::{EventKind, Expiry, FeedPlace, NamedRequest, Retention, Undo, UndoReport};
 use psdb_core::types::Result;
 use psdb_core::{Cluster, Database, Document, Error, Timestamp};
 use serde_json::json;
@@ -314,5 +314,138 @@ async fn a_change_is_undone_although_another_shard_has_dropped_its_time() -> Res
     let change = notes.history(&all[0].id).await?.try_collect().await?[0].change;
     let plan = notes.undo(change.expect("has one")).plan().await?.plan;
     assert_eq!(notes.apply_undo(&plan).await?.deleted, 1);
+    Ok(())
+}
+
+async fn seated(notes: &Database, count: u64) -> Result<FeedPlace> {
+    notes.create_index("n").unique().await?;
+    notes.insert_all((0..count).map(|n| json!({"_id": format!("p{n}"), "n": n}))).await?;
+    Ok(FeedPlace::token(notes.feed_token().await?))
+}
+
+async fn change_all(cluster: &Cluster, notes: &Database, filter: &str, patch: &str) -> Result<()> {
+    let change = async |tx| notes.within(&tx).update_many(filter, patch).await.map(drop);
+    cluster.client().transaction(change).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_document_holds_back_only_those_that_need_its_value() -> Result<()> {
+    let (cluster, notes) = embedded().await?;
+    let before = seated(&notes, 6).await?;
+    change_all(&cluster, &notes, "lambda d: d['n'] < 2", "lambda d: {'n': 1 - d['n']}").await?;
+    change_all(&cluster, &notes, "lambda d: d['n'] >= 2", "lambda d: {'n': d['n'] + 1}").await?;
+    notes.set_rule("not_three", "lambda d: d['_id'] != 'p3' or d['n'] != 3").await?;
+
+    // `p3` keeps the 4 that `p4` needs, which so keeps the 5 that `p5` needs.
+    let report = notes.apply_undo(&notes.undo_from(before).plan().await?.plan).await?;
+    assert_eq!(counts(&report), [0, 3, 0, 0, 3]);
+    assert_eq!(content(&notes).await?, "p00 p11 p22 p34 p45 p56");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_beyond_a_transaction_is_refused_before_any_write() -> Result<()> {
+    let (_cluster, notes) = embedded().await?;
+    let text = "x".repeat(3 << 20);
+    notes.create_index("n").unique().await?;
+    notes.insert_all((0..6).map(|n| json!({"_id": format!("p{n}"), "n": n, "text": text}))).await?;
+    let before = FeedPlace::token(notes.feed_token().await?);
+    insert(&notes, "a", 100).await?;
+    for (id, n) in [(5, 6), (4, 5), (3, 4), (2, 3), (1, 2), (0, 1)] {
+        notes.update_one(&format!("p{id}").into(), &json!({"n": n})).await?;
+    }
+    let shifted = notes.undo_from(before.clone()).plan().await?;
+    assert_eq!(counts(&shifted), [0, 6, 1, 0, 0]);
+
+    notes.update_one(&"p5".into(), &json!({"n": 0})).await?;
+    let refused = notes.undo_from(before).plan().await.expect_err("18 MiB are in one cycle");
+    assert!(matches!(refused, Error::TransactionLimit { .. }), "{refused}");
+    assert_eq!(content(&notes).await?, "a100 p01 p12 p23 p34 p45 p50");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn documents_that_would_expire_again_stay_in_the_feed() -> Result<()> {
+    let (_cluster, notes) = embedded().await?;
+    let documents = [("a", "2020-01-01"), ("b", "1990-01-01")];
+    notes.insert_all(documents.map(|(id, at)| json!({"_id": id, "n": 1, "at": at}))).await?;
+    let before = FeedPlace::token(notes.feed_token().await?);
+    notes.set_expiry(Expiry::at("at")).await?;
+    assert_eq!(content(&notes).await?, "");
+
+    let refused = notes.undo_from(before.clone()).plan().await.expect_err("both would expire");
+    assert!(refused.to_string().contains("drop or change the expiry"), "{refused}");
+    notes.set_expiry(Expiry::after("at", Duration::from_hours(24 * 365 * 20))).await?;
+    assert_eq!(apply(&notes, notes.undo_from(before.clone())).await?, [1, 0, 0, 0, 1]);
+    notes.drop_expiry().await?;
+    assert_eq!(apply(&notes, notes.undo_from(before)).await?, [1, 0, 0, 1, 0]);
+    assert_eq!(content(&notes).await?, "a1 b1");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undo_of_a_part_of_a_transaction_says_so() -> Result<()> {
+    for shards in [1, 4] {
+        let cluster = crate::three_and_three(1).start().await?;
+        let client = cluster.client();
+        let notes = client.create_database("notes").shards(shards).await?;
+        let without_feed = client.create_database("other").shards(shards).await?;
+        notes.enable_feed(Retention::default()).await?;
+        notes.create_index("u").unique().await?;
+
+        for (id, crosses) in [("a", false), ("b", true)] {
+            let before = FeedPlace::token(notes.feed_token().await?);
+            let write = async |tx| {
+                notes.within(&tx).insert_one(&json!({"_id": id, "u": id})).await?;
+                let more = (0..8).filter(|_| crosses).map(|_| json!({}));
+                without_feed.within(&tx).insert_all(more).await
+            };
+            client.transaction(write).await?;
+            let planned = notes.undo_from(before).document(id.into()).plan().await?;
+            let applied = notes.apply_undo(&planned.plan).await?;
+            assert_eq!([planned.note.is_some(), applied.note.is_some()], [crosses; 2]);
+        }
+    }
+    Ok(())
+}
+
+/// A write after the plan is deliberate, also if it leaves the same fields.
+#[tokio::test(start_paused = true)]
+async fn only_changes_before_the_plan_can_cancel_each_other() -> Result<()> {
+    let (_cluster, notes) = embedded().await?;
+    insert(&notes, "a", 1).await?;
+    let before = FeedPlace::token(notes.feed_token().await?);
+    notes.update_one(&"a".into(), &json!({"n": 2})).await?;
+    let plan = notes.undo_from(before).plan().await?.plan;
+    notes.apply_undo(&plan).await?;
+
+    notes.update_one(&"a".into(), &json!({"n": 2})).await?;
+    assert_eq!(counts(&notes.apply_undo(&plan).await?), [0, 0, 0, 0, 1]);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_outlives_the_workers_that_it_reads_and_can_have_constraints() -> Result<()> {
+    let cluster = crate::three_and_three(2).start().await?;
+    let notes = crate::feed::notes_in(&cluster).await?;
+    notes.set_rule("counted", "lambda d: d['n'] >= 0").await?;
+    let before = seated(&notes, 12_000).await?;
+    let expected = content(&notes).await?;
+
+    cluster.delay(Duration::from_millis(20));
+    let copy = cluster.client().database("copy");
+    let disturb = async {
+        let has_begun = || async { copy.count_all().await.is_ok_and(|it| it.count > 0) };
+        crate::eventually(&cluster, "the first documents", has_begun).await;
+        cluster.crash("worker-1").await?;
+        notes.delete_one(&"p9999".into()).await?;
+        insert(&notes, "z", 50_000).await?;
+        cluster.restart("worker-1").await
+    };
+    let (copied, disturbed) = tokio::join!(notes.copy_with_constraints(before, "copy"), disturb);
+    disturbed?;
+    assert_eq!(copied?, 12_000);
+    assert!(content(&copy).await? == expected);
+    assert_eq!(copy.constraints().await?, notes.constraints().await?);
     Ok(())
 }

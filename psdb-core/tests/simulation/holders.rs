@@ -87,6 +87,13 @@ async fn acquire(setting: &Setting, lock: Lock) -> Result<LockGuard, Error> {
     if setting.world.random_below(3) > 0 {
         return lock.acquire().await;
     }
+    if setting.world.random_below(2) == 0 {
+        let (waiting, patience) = (lock.wait(LEASE), setting.world.random_below(600));
+        let acquired =
+            setting.world.timeout(Duration::from_millis(patience), waiting.acquire()).await;
+        return acquired
+            .unwrap_or_else(|_| Err(Error::InvalidRequest { reason: "dropped".into() }));
+    }
     let refusal = async {
         setting.pause(600).await;
         Error::PermissionDenied { user: "holder".into(), action: "acquire a lock".into() }

@@ -42,6 +42,7 @@ mod races;
 mod random_documents;
 mod registers;
 mod repeater;
+mod slow_reader;
 mod sweeps;
 mod terms;
 mod transactions;
@@ -233,6 +234,9 @@ pub(crate) async fn mixed_workload(world: World) {
     let activity = activity::start(&setting);
     let flips = has_flips.then(|| flips::start(&setting));
     let first_map = members::map(&setting).await;
+    // A move or a repair of a replica would end its cursor too.
+    let has_slow_reader = !changes && !has_flips && world.random_below(4) == 0;
+    let slow_reader = if has_slow_reader { Some(slow_reader::start(&setting).await) } else { None };
     let members = changes.then(|| members::start(&setting));
 
     // Some faults last much longer than an election.
@@ -249,7 +253,13 @@ pub(crate) async fn mixed_workload(world: World) {
         let problems = cluster.client().status().await.map(|status| status.problems);
         panic!("it does not work again after the faults: {error}: {problems:?}");
     }
-    for task in queries.into_iter().chain(lookups).chain(members).chain([terms, activity]) {
+    for task in queries
+        .into_iter()
+        .chain(lookups)
+        .chain(members)
+        .chain(slow_reader)
+        .chain([terms, activity])
+    {
         task.await.expect("no client panics");
     }
     // A write that its client gave up may be applied until now.

@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn fields_are_plain_text() {
-        let expiry = Some(v1::Expiry { field: "Some(\"a\") \\".into(), age_millis: None });
+        let expiry = Some(v1::Expiry { field: "Some(\"a\") \\".into(), ..Default::default() });
         assert_eq!(
             describe(
                 Operation::SetExpiry,

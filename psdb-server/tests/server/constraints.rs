@@ -130,7 +130,11 @@ async fn rules_and_expiry_are_set_listed_and_deleted() {
     );
 
     // The document expires, and then the rule can be set.
-    let expiry = Some(v1::Expiry { field: "_updated_at".into(), age_millis: Some(1_000) });
+    let expiry = Some(v1::Expiry {
+        field: "_updated_at".into(),
+        age_millis: Some(1_000),
+        ..Default::default()
+    });
     let set_expiry =
         v1::SetExpiryRequest { database: users(), expiry: expiry.clone(), request_id: None };
     node.databases.set_expiry(set_expiry).await.expect("it is valid");

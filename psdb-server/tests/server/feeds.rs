@@ -321,7 +321,7 @@ async fn a_copy_needs_the_rights_for_both_databases() {
         database: "films".into(),
         at,
         to: "old".into(),
-        request_id: None,
+        ..Default::default()
     };
     let copy = async |user| {
         let copied = node.api().await.copy_database(node.by(user, request.clone())).await;

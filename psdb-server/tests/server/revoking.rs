@@ -1,12 +1,16 @@
-//! Proves that a wait for a lock ends with its right, and that a right outlasts its database.
+//! Proves that a wait for a lock, an undo and a copy end with their right, and that a right
+//! outlasts its database.
 
 use std::time::Duration;
 
+use psdb::client::{FeedPlace, Retention};
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
+use psdb::proto::v1::feed_service_client::FeedServiceClient;
 use psdb::proto::v1::lock_service_client::LockServiceClient;
 use psdb::protocol::{AccessChange, Right};
 use psdb::{Client, Connector};
+use serde_json::json;
 
 use super::support::deadline::eventually;
 use super::support::processes::{Processes, channel};
@@ -120,4 +124,59 @@ async fn a_deletion_just_after_a_change_of_leader_is_obeyed_when_it_returns() {
         let answer = LockServiceClient::new(channel(address).await).list_locks(request).await;
         assert_eq!(answer.expect_err(node).code(), tonic::Code::Unauthenticated);
     }
+}
+
+/// Both run with the node's own client, so only the node can notice the change.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_and_a_copy_end_with_the_permission_of_their_user() {
+    const DOCUMENTS: u64 = 40_000;
+    let served = Served::start().await;
+    let operator = connect(&served, &served.tokens[4]).await;
+    let owner = connect(&served, &create_user(&operator, "owner", "admin").await).await;
+    let films = owner.create_database("films").await.expect("creates");
+    films.enable_feed(Retention::default()).await.expect("switches");
+    let start = films.feed_token().await.expect("answers");
+    films.insert_all(vec![json!({}); DOCUMENTS as usize]).await.expect("inserts");
+    let at = films.feed_token().await.expect("answers");
+    let plan = films.undo_from(FeedPlace::token(start)).plan().await.expect("plans").plan;
+
+    let mut feeds = FeedServiceClient::new(channel(&served.address).await);
+    let revoke_when = async |name: &str, database: &str, has_begun: fn(u64) -> bool| {
+        eventually("it has begun", WAIT, || async {
+            let count = owner.database(database).stats().await.map(|stats| stats.documents);
+            if count.as_ref().is_ok_and(|count| has_begun(*count)) { Ok(()) } else { Err(count) }
+        })
+        .await;
+        let right = Right::parse("admin").expect("a right");
+        operator
+            .change_access(AccessChange::Revoke { name: name.into(), right })
+            .await
+            .expect("changes");
+    };
+
+    let token = create_user(&operator, "copier", "admin").await;
+    let copy = v1::CopyDatabaseRequest {
+        database: "films".into(),
+        at,
+        to: "copy".into(),
+        ..Default::default()
+    };
+    let (copied, ()) = tokio::join!(
+        feeds.copy_database(with_token(copy, Some(&token))),
+        revoke_when("copier", "copy", |_| true)
+    );
+    assert_eq!(copied.expect_err("it has no right").code(), tonic::Code::PermissionDenied);
+    eventually("the copy is deleted", WAIT, || async {
+        owner.get_database("copy").await.map_or(Ok(()), Err)
+    })
+    .await;
+
+    let token = create_user(&operator, "undoer", "admin").await;
+    let undo = v1::ApplyUndoRequest { database: "films".into(), plan, ..Default::default() };
+    let (undone, ()) = tokio::join!(
+        feeds.apply_undo(with_token(undo, Some(&token))),
+        revoke_when("undoer", "films", |count| count < DOCUMENTS)
+    );
+    assert_eq!(undone.expect_err("it has no right").code(), tonic::Code::PermissionDenied);
+    assert!(films.count_all().await.expect("counts").count > 0);
 }

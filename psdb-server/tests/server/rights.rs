@@ -539,6 +539,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         // The page of the query above, which belongs to the same database.
         (ShardRequest::NextPage { handle: 1, cursor: 1 }, readers),
         (ShardRequest::CloseCursor { handle: 1 }, readers),
+        (ShardRequest::KeepCursor { handle: 1 }, readers),
         (ShardRequest::Count { database, handle: 4, filter: None, deny_full_scan }, readers),
         (ShardRequest::Explain { database, handle: 5, query: query(), analyze: false }, readers),
         (ShardRequest::Stats { database }, readers),

@@ -79,8 +79,8 @@ pub(crate) struct RouterCore {
     pub(crate) combiners: Combiners,
     pub(super) polls: SharedPolls,
     pub(crate) reader_memory: ReaderMemory,
-    pub(in crate::client) snapshots: SharedSnapshots,
-    /// Each request that stops a query or a lock claim has a receiver of this, while it is under way.
+    pub(crate) snapshots: SnapshotRounds,
+    /// Each request that stops a query or a lock claim has a receiver of this, until it ends.
     pub(crate) stopping: tokio::sync::watch::Sender<()>,
 }
 

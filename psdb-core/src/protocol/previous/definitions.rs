@@ -185,8 +185,12 @@ mod tests {
                 carried("\0new rule n", &["\0\0rule lambda d: d['a']", "\0\0pending 7"]),
             ),
             (
-                Definition::Expiry { path: "a", age_millis: Some(5) },
+                Definition::Expiry { path: "a", age_millis: Some(5), unit: TimeUnit::default() },
                 carried("\0expiry", &["a", "\0\0expiry", "\0\0age 5"]),
+            ),
+            (
+                Definition::Expiry { path: "a", age_millis: None, unit: TimeUnit::Seconds },
+                carried("\0expiry", &["a", "\0\0expiry", "\0\0seconds"]),
             ),
             (Definition::Feed(feed), carried("\0feed", &["\0\0feed 1 2000 3000 4"])),
         ] {

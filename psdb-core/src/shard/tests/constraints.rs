@@ -5,6 +5,7 @@ use crate::codec::EncodedDocument;
 use crate::protocol::{
     Definition, IndexDefinition, Reads, Seen, TransactionId, TransactionPart, WriteOp, key_of,
 };
+use crate::query::time_field::TimeUnit;
 use crate::raft::{NEWEST_LEVEL, Position};
 use crate::shard::testing::TestShard;
 use crate::shard::{Command, Expiring, Response, TransactionStep};
@@ -27,6 +28,10 @@ fn insert(documents: &[(&str, u64)]) -> Command {
     Command::Write { database: DATABASE, operations: documents.iter().map(insert).collect() }
 }
 
+fn expiry() -> IndexDefinition {
+    Definition::Expiry { path: "at", age_millis: Some(10), unit: TimeUnit::default() }.into()
+}
+
 fn expire(documents: Expiring) -> Command {
     Command::Expire { database: DATABASE, now: Timestamp(NOON + 10), documents }
 }
@@ -35,7 +40,7 @@ fn expire(documents: Expiring) -> Command {
 fn shard() -> TestShard {
     let indexes = vec![
         Definition::Rule { name: "at", lambda: "lambda d: d['at'] > 0", pending: None }.into(),
-        Definition::Expiry { path: "at", age_millis: Some(10) }.into(),
+        expiry(),
     ];
     let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
     apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
@@ -86,7 +91,7 @@ fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
 #[test]
 fn a_step_of_expiry_counts_the_index_entries_of_its_own_documents() {
     let tags = IndexDefinition::new(None, vec!["tags".to_owned()]).unwrap();
-    let indexes = vec![Definition::Expiry { path: "at", age_millis: Some(10) }.into(), tags];
+    let indexes = vec![expiry(), tags];
     let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
     apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
     let insert = |n: u64| {
