@@ -56,7 +56,8 @@ def test_a_waiting_call_leaves_the_loop_free_and_can_be_cancelled():
                 waiting.cancel()
                 with pytest.raises(asyncio.CancelledError):
                     await waiting
-            # The cancelled claim does not keep the lock.
+                while (await db.locks())[0]["waiting"] == 1:
+                    pass
             await db.lock("busy", wait=600).acquire()
 
     asyncio.run(main())

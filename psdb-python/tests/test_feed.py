@@ -218,6 +218,15 @@ def test_a_copy_at_each_form_of_a_time(psdb_client, films):
             use()
 
 
+def test_a_copy_takes_the_constraints_along_if_asked(psdb_client, films):
+    films.create_index("year", unique=True)
+    for name, constraints in {"plain": False, "strict": True}.items():
+        films.copy_at(films.feed_token(), name, constraints=constraints)
+    psdb_client["plain"].insert({"year": 1979})
+    with pytest.raises(psdb.UniqueViolation):
+        psdb_client["strict"].insert({"year": 1979})
+
+
 def test_only_the_time_of_an_event_includes_its_millisecond(
     psdb_client: psdb.Client, films: Any
 ) -> None:
