@@ -52,7 +52,8 @@
  *   before: JsonObject | null, after: JsonObject | null, time: string, change: string }} FeedEvent
  * @typedef {{ events: FeedEvent[], token: string }} FeedBatch
  * @typedef {{ plan: string, inserted: number, replaced: number, deleted: number, conflicts: number,
- *   examples: JsonObject[], conflict_examples: { id: string, reason: string }[] }} UndoReport
+ *   examples: JsonObject[], conflict_examples: { id: string, reason: string }[],
+ *   note?: string }} UndoReport
  */
 
 export {};

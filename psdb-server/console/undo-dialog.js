@@ -53,7 +53,11 @@ export function openUndo(database, { change, id }, signal, done) {
         only.input.disabled = true;
         return apply(report.plan).finally(() => (only.input.disabled = false));
       },
-      [h("p", {}, summary(report)), ...documents("Plan", rows, written(report))],
+      [
+        h("p", {}, summary(report)),
+        !!report.note && notice("warning", "Only a part is undone", sentence(report.note)),
+        ...documents("Plan", rows, written(report)),
+      ],
       [cancel, submitButton("Undo", report.deleted ? "destroy" : "primary")],
     );
   }
