@@ -10,8 +10,8 @@
 //! killed with commits of the client and of the leader in its log. Its `transactions/` was killed
 //! during its 21st commit on four shards, and `backup/` has the same constraints. Its `feed/` has
 //! a transaction in its checkpoint and one in its log, and `feed.token` is from before both.
-//! `level-5/` has a database that was killed after writes with idempotency keys, and a cluster that
-//! has lost two workers, before and after its recovery.
+//! `level-5/` has a database that was killed after writes with idempotency keys, a cluster that
+//! has lost two workers, before and after its recovery, and a feed with a token of version 2.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -37,7 +37,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use psdb_core::client::{NamedRequest, Problem, Retention};
+use psdb_core::client::{FeedPlace, NamedRequest, Problem, Retention, TimeUnit};
 use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
 use psdb_core::protocol::{IndexState, ProblemKind};
@@ -334,6 +334,24 @@ async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
     }
     assert_eq!(cluster.client().database("users").count_all().await?.count, 2);
     assert_eq!(cluster.client().database("later").count_all().await?.count, 1);
+    cluster.close().await?;
+    check_files(&directory);
+    Ok(())
+}
+
+/// After `live.token`, a transaction over two databases has changed `lamp`.
+#[tokio::test]
+async fn a_feed_of_level_5_keeps_now_and_the_marks_of_transactions() -> Result<(), Error> {
+    let place = unpack("level-5/feed.tar.xz");
+    let (directory, token) = (place.path().join("offers"), read(&place.path().join("live.token")));
+    let cluster = Cluster::open(&directory).await?;
+    let offers = cluster.client().database("offers");
+    assert_eq!(offers.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Seconds));
+
+    let older = offers.live("lambda d: datetime.fromisoformat(d['_updated_at']) < now");
+    let first = events(&mut older.after(&token).await?).await?;
+    assert_eq!(first.iter().map(short).collect::<Vec<_>>(), ["leave lamp 0 1"]);
+    assert!(offers.undo_from(FeedPlace::token(token)).plan().await?.note.is_some());
     cluster.close().await?;
     check_files(&directory);
     Ok(())
