@@ -184,7 +184,9 @@ async fn a_new_replica_gets_a_snapshot_if_the_very_first_entry_cannot_be_read() 
         damage_node(&cluster, node, "worker-3", Extent::Byte).await;
     }
     cluster.add_worker("worker-4").await.expect("starts");
-    cluster.client().move_shard(ShardId(0), "worker-3", "worker-4").await.expect("orders");
+    let client = cluster.client();
+    let moves = || async { client.move_shard(ShardId(0), "worker-3", "worker-4").await.is_ok() };
+    eventually(&cluster, "the order", moves).await;
 
     let has_snapshot = || async {
         let statuses = cluster.shard_status(ShardId(0)).await;
