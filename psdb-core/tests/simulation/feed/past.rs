@@ -48,7 +48,10 @@ enum Place {
 struct Reversal {
     old: Option<u64>,
     present: Option<u64>,
-    has_later_change: bool,
+    /// Its state after the last chosen change. Other changes that return to it cancel each other.
+    after_chosen: Option<u64>,
+    /// Whether other changes between two chosen ones have left another state.
+    has_other_change: bool,
     /// Whether one of its changes may be chosen or not.
     is_in_doubt: bool,
 }
@@ -228,7 +231,13 @@ impl<'a> Past<'a> {
             let id = event.id.clone().expect("it is no clear");
             let [old, present] = [&event.before, &event.after].map(|it| it.as_ref().map(n_of));
             if chosen != Some(false) {
-                let first = Reversal { old, present, has_later_change: false, is_in_doubt: false };
+                let first = Reversal {
+                    old,
+                    present,
+                    after_chosen: present,
+                    has_other_change: false,
+                    is_in_doubt: false,
+                };
                 reversals.entry(id.clone()).or_insert(first);
             }
             reversals.entry(id).and_modify(|it| it.change(present, chosen));
@@ -358,13 +367,17 @@ impl Place {
 
 impl Reversal {
     fn change(&mut self, present: Option<u64>, is_chosen: Option<bool>) {
+        if is_chosen != Some(false) {
+            self.has_other_change |= self.present != self.after_chosen;
+            self.after_chosen = present;
+        }
         self.present = present;
-        self.has_later_change |= is_chosen == Some(false);
         self.is_in_doubt |= is_chosen.is_none();
     }
 
     fn is_conflict(&self) -> bool {
-        self.is_in_doubt || self.has_later_change && self.old != self.present
+        let is_changed = self.has_other_change || self.present != self.after_chosen;
+        self.is_in_doubt || is_changed && self.old != self.present
     }
 }
 
