@@ -424,7 +424,7 @@ mod tests {
             wait_queues.enter(&env, (ShardId(0), holder), &documents, until);
             !matches!(wait_queues.standing((ShardId(0), holder), until), Standing::Outside)
         };
-        let kept = (0..).take_while(|holder| has_place(*holder)).count();
+        let kept = (0..MAX_HOLDS as u64).take_while(|holder| has_place(*holder)).count();
         assert_eq!(kept, MAX_BYTES / size_of_all(&documents));
         wait_queues.release(ShardId(0), 0);
         assert!(has_place(u64::MAX));

@@ -147,7 +147,7 @@ impl Stream for Feed {
 
         match &batch {
             Ok(FeedBatch { token: Some(_), .. }) if is_in_snapshot => {
-                self.phase = Phase::BeforeChanges
+                self.phase = Phase::BeforeChanges;
             }
             Ok(FeedBatch { token: Some(token), .. }) => self.token.clone_from(token),
             Err(error) if is_in_snapshot || !error.is_retryable() => {
