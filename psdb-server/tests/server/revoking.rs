@@ -172,7 +172,7 @@ async fn an_undo_and_a_copy_end_with_the_permission_of_their_user() {
     .await;
 
     let token = create_user(&operator, "undoer", "admin").await;
-    let undo = v1::ApplyUndoRequest { database: "films".into(), plan, ..Default::default() };
+    let undo = v1::ApplyUndoRequest { database: "films".into(), plan };
     let (undone, ()) = tokio::join!(
         feeds.apply_undo(with_token(undo, Some(&token))),
         revoke_when("undoer", "films", |count| count < DOCUMENTS)
