@@ -277,8 +277,9 @@ async fn start_role(
     let mut handler = NodeHandler::default();
     match &settings.role {
         ProcessRole::Master { peers, join, hold_upgrade, shards, replicas, replace_after } => {
-            // A new cluster has no release to go back to.
-            if *hold_upgrade && (*join || directory.identity().cluster.is_some()) {
+            // A new cluster has no release to go back to. A follower notes its cluster late, so
+            // only its log shows that it is not new.
+            if *hold_upgrade && (*join || !home.known_groups().is_empty()) {
                 home.hold_upgrade();
             }
             let mut masters = peers.clone();
