@@ -112,15 +112,15 @@ pub(crate) struct ReplicaState {
 }
 
 /// The entries that are still to be applied, in order, and the answers of those that were applied.
-pub(crate) struct UpgradeRound {
+pub(crate) struct ApplyRound {
     left: std::vec::IntoIter<Entry>,
     answers: Vec<Answers>,
 }
 
-impl UpgradeRound {
-    pub(crate) fn new(entries: Vec<Entry>) -> UpgradeRound {
+impl ApplyRound {
+    pub(crate) fn new(entries: Vec<Entry>) -> ApplyRound {
         let answers = Vec::with_capacity(entries.len());
-        UpgradeRound { left: entries.into_iter(), answers }
+        ApplyRound { left: entries.into_iter(), answers }
     }
 
     /// Returns the id of the next entry.
@@ -297,7 +297,7 @@ impl ReplicaState {
         entries: Vec<Entry>,
         limits: SessionLimits,
     ) -> Result<Vec<Answers>, (LogId, StateError)> {
-        let mut round = UpgradeRound::new(entries);
+        let mut round = ApplyRound::new(entries);
         self.apply_some(&mut round, limits, &|_| false)?;
         Ok(round.answers)
     }
@@ -305,7 +305,7 @@ impl ReplicaState {
     /// Applies the next entry of a round, and more entries until `must_pause` returns true.
     pub(crate) fn apply_some(
         &mut self,
-        round: &mut UpgradeRound,
+        round: &mut ApplyRound,
         limits: SessionLimits,
         must_pause: &dyn Fn(&Store) -> bool,
     ) -> Result<(), (LogId, StateError)> {

@@ -6,7 +6,7 @@ use super::{Applier, CHANGES_WITHOUT_READS, LOCK_ATTEMPT_TIMEOUT, Shared, index_
 use crate::env::lending::is_thread_lent;
 use crate::raft::engine::{Entry, EntrySize as _, LogId};
 use crate::raft::state::give_back;
-use crate::raft::state::replica::{ReplicaState, UpgradeRound};
+use crate::raft::state::replica::{ApplyRound, ReplicaState};
 use crate::raft::state::state_machine::StateError;
 use crate::storage::{DiskRoom, StorageError, Store};
 
@@ -34,14 +34,14 @@ impl Applier {
     pub(super) async fn apply_paced(
         &self,
         entries: Vec<Entry>,
-    ) -> Result<UpgradeRound, (LogId, StateError)> {
+    ) -> Result<ApplyRound, (LogId, StateError)> {
         let mut room = self.room();
         if room.is_nearly_full() {
             self.0.limit_log(&entries, room);
         }
 
         let mut is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
-        let mut round = UpgradeRound::new(entries);
+        let mut round = ApplyRound::new(entries);
         while let Some(next) = round.next() {
             if give_back::is_due(room, self.page_use()) {
                 Box::pin(self.give_back()).await.map_err(|error| (next, error))?;
@@ -119,7 +119,7 @@ impl Shared {
     /// they have changed `pages` pages.
     fn apply_in_memory(
         &self,
-        round: &mut UpgradeRound,
+        round: &mut ApplyRound,
         pages: u64,
     ) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
@@ -144,7 +144,7 @@ impl Shared {
     /// Applies entries on a blocking thread, until they have changed `pages` pages.
     pub(super) fn apply(
         &self,
-        round: &mut UpgradeRound,
+        round: &mut ApplyRound,
         mut pages: u64,
     ) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
@@ -198,6 +198,6 @@ impl Shared {
 }
 
 /// An error that happened before the next entry of a round.
-fn failed_before(round: &UpgradeRound, error: StorageError) -> (LogId, StateError) {
+fn failed_before(round: &ApplyRound, error: StorageError) -> (LogId, StateError) {
     (round.next().unwrap_or_default(), error.into())
 }
