@@ -9,6 +9,9 @@
 //! | a database | one of its shards lacks it | it was deleted or never complete, and is deleted |
 //! | nothing | a database | it gets the name `recovered-ID` |
 //!
+//! A shard that continues from one worker may lack what a constraint needs, and an outdated map
+//! cannot tell. Such constraints become pending (`master::recovery::constraints`).
+//!
 //! Invariants:
 //! 1. No database loses documents unless a shard shows that its deletion had begun.
 //! 2. All counters continue in the range of the new generation, and fencing tokens above all that
@@ -95,6 +98,13 @@ impl Metadata {
         mut found: BTreeMap<DatabaseId, FoundDatabase>,
     ) {
         let index_news = IndexNews { version, pending: Some(version) };
+        let in_doubt = found.iter().filter(|(id, found)| self.may_lack_checks(**id, found));
+        let constraints = in_doubt.flat_map(|(id, found)| {
+            let definitions = found.definitions.1.iter().filter(|it| it.is_ready_check());
+            definitions.map(|it| (*id, it.name.clone()))
+        });
+        let in_doubt: Vec<_> = constraints.collect();
+
         let known: Vec<_> = self.databases.iter().map(|(_, record)| record.clone()).collect();
         for record in known {
             let mut record = DatabaseRecord { pending_clear: None, ..(*record).clone() };
@@ -127,5 +137,21 @@ impl Metadata {
                 index_news,
             });
         }
+        for (database, constraint) in &in_doubt {
+            self.make_pending(*database, constraint, version);
+        }
+    }
+
+    /// Whether a shard of a database continues from one worker, and its constraints could not be
+    /// judged then: other workers have shards of it, or the metadata lack its last definitions.
+    fn may_lack_checks(&self, id: DatabaseId, found: &FoundDatabase) -> bool {
+        let survivor_of = |shard: &ShardId| {
+            let placement = self.map.shards.get(shard).filter(|it| self.lacks_replicas(it))?;
+            placement.replicas.keys().next()
+        };
+        let Some(survivor) = found.shards.iter().find_map(survivor_of) else { return false };
+        let known = self.database_by_id(id).map(|record| record.index_news.version);
+        found.shards.iter().any(|shard| survivor_of(shard) != Some(survivor))
+            || found.shards.len() > 1 && known < Some(found.definitions.0)
     }
 }

@@ -217,6 +217,11 @@ impl IndexDefinition {
         Definition::Unique { name, fields, condition, pending: None }.into()
     }
 
+    /// Whether it is a unique index or a rule that all documents are known to satisfy.
+    pub(crate) fn is_ready_check(&self) -> bool {
+        (self.is_unique() || self.rule().is_some()) && !self.is_pending()
+    }
+
     /// The same unique index or rule, pending in the attempt with this number.
     pub(crate) fn to_pending(&self, attempt: u64, was_ordinary: bool) -> IndexDefinition {
         self.meaning().with_pending(Some(Pending { attempt, was_ordinary })).into()

@@ -228,7 +228,8 @@ async fn in_a_larger_cluster_each_shard_gets_one_survivor() {
     for (replicas, are_masters_lost) in [(3, false), (3, true), (5, false), (5, true)] {
         let cluster = three_and_three(85).workers(5).replicas(replicas).shards(12);
         let cluster = cluster.start().await.expect("starts");
-        let notes = cluster.client().create_database("notes").shards(12).await.expect("creates");
+        let notes = cluster.client().create_database("notes").shards(12).unique("n");
+        let notes = notes.await.expect("creates");
         notes.insert_all_or_none((0..100).map(|n| json!({"n": n}))).await.expect("inserts");
         cluster.env().sleep(Duration::from_secs(1)).await;
 
@@ -261,7 +262,14 @@ async fn in_a_larger_cluster_each_shard_gets_one_survivor() {
             .await;
         }
         let client = grow_back(&cluster, &[]).await;
-        assert_eq!(client.database("notes").count_all().await.expect("counts").count, 100);
+        let notes = client.database("notes");
+        assert_eq!(notes.count_all().await.expect("counts").count, 100);
+
+        // A survivor may lack the claim of a document on another worker.
+        let is_ready = notes.constraints().await.expect("answers").unique[0].is_ready;
+        assert!(!is_ready || replicas == 5, "masters lost: {are_masters_lost}");
+        notes.create_index("n").unique().await.expect("claims the old values");
+        notes.insert_one(&json!({"n": 7})).await.expect_err("it is unique");
     }
 }
 

@@ -8,7 +8,7 @@
 //! They become pending again: writes are checked, `status` warns, and repeating the command that
 //! set them checks the documents.
 //!
-//! **See also:** `shard::known_constraints`, `client::admin::redefine`.
+//! **See also:** `shard::known_constraints`, `metadata::resumption`, `client::admin::redefine`.
 
 use std::collections::BTreeMap;
 
@@ -34,6 +34,7 @@ pub(super) fn in_doubt(
         let has_other_shards = survivors.len() < shards.len();
 
         // A surviving master takes later definitions from the shards, and must not outbid them.
+        // It judges these databases at the end of its own recovery.
         let may_be_outdated = is_map_outdated && has_other_shards
             || known().any(|known| known.version > record.index_news.version);
         if survivors.is_empty() || may_be_outdated {
@@ -43,8 +44,7 @@ pub(super) fn in_doubt(
         let may_lack_claims = has_other_shards
             || shards.len() > 1 && survivors.iter().any(|content| content.may_lack_parts);
         let is_in_doubt = |it: &&IndexDefinition| {
-            (it.is_unique() || it.rule().is_some())
-                && !it.is_pending()
+            it.is_ready_check()
                 && (it.is_unique() && may_lack_claims || !known().all(|known| known.has(it)))
         };
         let doubtful = record.info.indexes.iter().filter(is_in_doubt);
