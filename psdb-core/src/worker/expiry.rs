@@ -29,7 +29,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Task};
 use crate::protocol::{
     Commit, CommitRequest, Finding, Reads, ShardEnvelope, ShardRequest, Symptom, Target, Work,
-    WriteOp,
+    WriteOp, key_of,
 };
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, DatabaseView, Expiring, Response, Shard};
@@ -197,6 +197,12 @@ impl Expiry {
     ) -> Answer<Duration> {
         let begun = self.env.instant();
         if let Some((database, ids)) = written_by(request).filter(|_| replica.leads()) {
+            // An acknowledged transaction may still be an intent, and its documents may be due.
+            let reads = || match &ids {
+                Some(ids) => vec![Reads::of_keys(database, ids.iter().map(key_of).collect())],
+                None => vec![Reads::whole(database)],
+            };
+            drop(self.intents.state_without_intents(shard, replica, &reads, timeout).await?);
             self.expire((shard, database), replica, ids, Caller::Plain, timeout).await?;
         }
         Ok(timeout.saturating_sub(self.env.instant().elapsed_since(begun)))

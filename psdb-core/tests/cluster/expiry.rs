@@ -208,6 +208,22 @@ async fn a_transaction_cannot_renew_what_has_expired() {
 }
 
 /// Expiry that would delete every document at once, or that names no field, is refused.
+/// The shards learn of a commit after its caller, so the next write may come first.
+#[tokio::test(start_paused = true)]
+async fn a_write_does_not_find_what_a_transaction_has_just_left_expired() -> psdb_core::Result<()> {
+    let cluster = three_and_three(1).start().await?;
+    let sessions = sessions(&cluster, 3).await;
+    cluster.delay(5 * MILLISECOND);
+    for round in 0..20 {
+        let ids = [0, 1, 2, 3].map(|n| format!("{round}-{n}"));
+        let expired = ids.each_ref().map(|id| json!({"_id": id, "ends": "2020-01-01"}));
+        sessions.insert_all_or_none(expired).await?;
+        let updated = sessions.update_one(&ids[0].as_str().into(), &json!({"ends": null})).await;
+        assert!(matches!(updated, Err(Error::DocumentNotFound { .. })), "{round}: {updated:?}");
+    }
+    Ok(())
+}
+
 #[tokio::test(start_paused = true)]
 async fn wrong_expiry_is_refused() {
     let cluster = embedded(3_217).await;
