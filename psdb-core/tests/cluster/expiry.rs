@@ -256,6 +256,8 @@ async fn an_expiry_that_does_not_fit_the_documents_has_a_note() -> psdb_core::Re
         (json!({"a": {"b": "2999-01-01T10:00-05:00"}}), Milliseconds, None),
         (json!({"a": {"b": later / 1_000}}), Milliseconds, Some("look like seconds")),
         (json!({"a": {"b": later}}), Seconds, Some("look like milliseconds")),
+        (json!({"a": {"b": later * 1_000}}), Milliseconds, Some("look like microseconds")),
+        (json!({"a": {"b": later as f64 * 1e6}}), Seconds, Some("or nanoseconds")),
         (json!({"a": {"b": "tomorrow"}}), Milliseconds, Some("is a time")),
         (json!({"a": {"c": later}}), Milliseconds, Some("no document has")),
         (json!({"a": {"b": "2999-01-01T10:00"}}), Milliseconds, Some("without a zone")),

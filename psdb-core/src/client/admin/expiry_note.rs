@@ -4,6 +4,7 @@
 //! moment. A failure means no note, because a note must not keep the expiry from being set.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::client::Database;
@@ -19,6 +20,8 @@ const SAMPLE_DOCUMENTS: u64 = 1_000;
 const SAMPLE_BYTES: usize = 16 << 20;
 /// How long a request for them may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The years 2001 to 2100 in microseconds and in nanoseconds. Other large numbers may mean "never".
+const FINER_UNITS: [Range<f64>; 2] = [1e15..4.1e15, 1e18..4.1e18];
 
 /// How many documents of a sample have which kind of value in the field.
 #[derive(Default)]
@@ -27,6 +30,7 @@ struct Sample {
     with_field: u64,
     with_time: u64,
     in_other_unit: u64,
+    in_finer_unit: u64,
     without_zone: u64,
 }
 
@@ -99,7 +103,10 @@ impl Sample {
         self.with_field += 1;
         let [as_seconds, as_millis] =
             [TimeUnit::Seconds, TimeUnit::Milliseconds].map(|unit| time_in(value, unit).is_some());
+        let is_finer = |number: f64| FINER_UNITS.iter().any(|years| years.contains(&number));
         match value {
+            ValueRef::Int(number) if is_finer(number as f64) => self.in_finer_unit += 1,
+            ValueRef::Float(number) if is_finer(number) => self.in_finer_unit += 1,
             ValueRef::Str(text) if as_millis => {
                 self.with_time += 1;
                 let time_of_day = text.get("2000-01-01".len()..).unwrap_or_default();
@@ -114,7 +121,7 @@ impl Sample {
 
     /// `none_has` begins the sentence about a field that was not found.
     fn note(&self, path: &FieldPath, unit: TimeUnit, none_has: &str) -> Option<String> {
-        let Sample { documents, with_field, with_time, in_other_unit, without_zone } = *self;
+        let Sample { documents, with_field, with_time, in_other_unit, without_zone, .. } = *self;
         let other =
             if unit == TimeUnit::Seconds { TimeUnit::Milliseconds } else { TimeUnit::Seconds };
         Some(if documents == 0 {
@@ -126,6 +133,12 @@ impl Sample {
                 "'{path}' has numbers that look like {0} since 1970, and these documents never \
                  expire; set the expiry with the unit '{0}'",
                 other.as_str()
+            )
+        } else if self.in_finer_unit > 0 {
+            format!(
+                "'{path}' has numbers that look like microseconds or nanoseconds since 1970, and \
+                 these documents never expire; store {}",
+                unit.as_str()
             )
         } else if with_time == 0 {
             format!(
