@@ -52,6 +52,8 @@ enum Verdict {
     Write(UndoAction),
     Unchanged,
     Conflict(String),
+    /// A conflict with the expiry.
+    Expired,
 }
 
 /// The documents that a constraint refuses, with the reasons.
@@ -219,7 +221,7 @@ impl Reversal<'_> {
                 Verdict::Conflict(refusal.to_string())
             }
             (None, _) => Verdict::Write(UndoAction::Delete),
-            (Some(before), false) if self.would_expire(before) => Verdict::Conflict(EXPIRED.into()),
+            (Some(before), false) if self.would_expire(before) => Verdict::Expired,
             (Some(_), false) => Verdict::Write(UndoAction::Insert),
             (Some(_), true) => Verdict::Write(UndoAction::Replace),
         };
@@ -230,7 +232,8 @@ impl Reversal<'_> {
 
     /// Leaves out the writes of an atomic undo that has a conflict.
     fn all_or_none<'n>(&self, mut all: Vec<(&'n Net, Verdict)>) -> Vec<(&'n Net, Verdict)> {
-        if self.is_atomic && all.iter().any(|(_, it)| matches!(it, Verdict::Conflict(_))) {
+        let is_conflict = |it: &Verdict| matches!(it, Verdict::Conflict(_) | Verdict::Expired);
+        if self.is_atomic && all.iter().any(|(_, verdict)| is_conflict(verdict)) {
             all.retain(|(_, verdict)| !matches!(verdict, Verdict::Write(_)));
         }
         all
@@ -246,9 +249,9 @@ impl Reversal<'_> {
 
 /// Refuses an undo that has only documents which would expire again.
 fn check_expiry(report: &UndoReport) -> Result<()> {
-    let UndoReport { conflicts, unchanged, conflict_examples, .. } = report;
-    let only_expired = *conflicts > 0 && conflict_examples.iter().all(|(_, why)| why == EXPIRED);
-    if !only_expired || report.written() + unchanged > 0 {
+    if report.expired == 0
+        || report.expired < report.conflicts + report.written() + report.unchanged
+    {
         return Ok(());
     }
     let reason = "its documents would expire again at once; first drop or change the expiry".into();
@@ -281,14 +284,18 @@ impl UndoReport {
                 Verdict::Write(UndoAction::Replace) => &mut self.replaced,
                 Verdict::Write(UndoAction::Delete) => &mut self.deleted,
                 Verdict::Unchanged => &mut self.unchanged,
-                Verdict::Conflict(_) => &mut self.conflicts,
+                Verdict::Conflict(_) | Verdict::Expired => &mut self.conflicts,
             } += 1;
+            self.expired += u64::from(matches!(verdict, Verdict::Expired));
             match verdict {
                 Verdict::Write(action) if self.examples.len() < EXAMPLES => {
                     self.examples.push((id.clone(), action));
                 }
                 Verdict::Conflict(reason) if self.conflict_examples.len() < CONFLICT_EXAMPLES => {
                     self.conflict_examples.push((id.clone(), reason));
+                }
+                Verdict::Expired if self.conflict_examples.len() < CONFLICT_EXAMPLES => {
+                    self.conflict_examples.push((id.clone(), EXPIRED.into()));
                 }
                 _ => {}
             }

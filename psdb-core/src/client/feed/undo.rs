@@ -71,6 +71,8 @@ pub struct UndoReport {
     pub conflict_examples: Vec<(DocumentId, String)>,
     /// A sentence for people, if it reverses only this database's part of a transaction.
     pub note: Option<String>,
+    /// How many of the conflicts are with the expiry.
+    pub(super) expired: u64,
 }
 
 /// Which changes are reversed.
