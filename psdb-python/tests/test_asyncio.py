@@ -1,6 +1,7 @@
 """Proves that `psdb.aio` has the same methods, and leaves its event loop free."""
 
 import asyncio
+import time
 
 import psdb
 import pytest
@@ -58,6 +59,29 @@ def test_a_waiting_call_leaves_the_loop_free_and_can_be_cancelled():
                     await waiting
                 while (await db.locks())[0]["waiting"] == 1:
                     pass
+            await db.lock("busy", wait=600).acquire()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("turns", range(6))
+def test_a_task_that_is_cancelled_around_its_grant_leaves_no_lock(turns):
+    async def use(db):
+        async with db.lock("busy", wait=600, ttl=600):
+            pass
+
+    async def main():
+        async with await aio.memory() as db, asyncio.timeout(30):
+            async with db.lock("busy"):
+                task = asyncio.create_task(use(db))
+                while (await db.locks())[0]["waiting"] == 0:
+                    pass
+            # The answer is there before the loop goes on.
+            time.sleep(0.05)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task])
             await db.lock("busy", wait=600).acquire()
 
     asyncio.run(main())

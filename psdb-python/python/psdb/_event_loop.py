@@ -41,9 +41,10 @@ async def finish(call: Call, decode: Callable[[Any], R] = same, /) -> R:
     calls = _calls.get(loop) or _calls.setdefault(loop, _Calls(loop))
     number = next(_numbers)
     calls.bell.start(number, call)
-    future = calls.waiting[number] = loop.create_future()
+    # A variable would let the traceback of a cancellation keep the result, such as a lock.
+    calls.waiting[number] = loop.create_future()
     try:
-        return decode(await future)
+        return decode(await calls.waiting[number])
     finally:
         del calls.waiting[number]
         calls.bell.cancel(number)

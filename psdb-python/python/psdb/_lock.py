@@ -76,8 +76,11 @@ class Lock:
     async def __aexit__(
         self, kind: object, raised: BaseException | None, traceback: object
     ) -> None:
+        # Blocking programs do not pay for this import.
+        from asyncio import shield
+
         with _behind(raised):
-            await cast(Any, self.release())
+            await shield(cast(Any, self.release()))
 
     def _locks_for(self, token: int | None) -> _native.Locks:
         # If this object has acquired the lease, an idempotency key is that of the claim.
