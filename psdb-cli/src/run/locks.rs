@@ -9,8 +9,10 @@ use psdb::protocol::{LockInfo, LockLease};
 
 use super::{Done, Runner};
 use crate::command::Lock;
+use crate::failure::Failure;
 use crate::output::Json;
 use crate::output::simple::table;
+use crate::termination::GracefulStop;
 
 impl Runner {
     pub(super) async fn lock(&mut self, lock: &Lock) -> Done {
@@ -22,7 +24,18 @@ impl Runner {
             Lock::Acquire { name, ttl, wait } => {
                 let lock =
                     named(name, *ttl).holder(format!("psdb, process {}", std::process::id()));
-                let guard = lock.wait(wait.unwrap_or_default()).acquire().await?;
+                // A signal ends the process only after the claim is withdrawn.
+                let (stop, mut is_stopped) = (GracefulStop::begin(), false);
+                let stopped = Box::pin(async {
+                    stop.asked().await;
+                    is_stopped = true;
+                    psdb::Error::cancelled()
+                });
+                let guard = lock.wait(wait.unwrap_or_default()).acquire_unless(stopped).await;
+                if is_stopped {
+                    return Err(Failure::Interrupted);
+                }
+                let guard = guard?;
                 let lease = LockLease { token: guard.token(), expires_at: guard.expires_at() };
                 self.lease_answer(name, "acquired", lease)
             }

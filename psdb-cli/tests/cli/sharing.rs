@@ -222,6 +222,21 @@ fn the_shell_queries_changes_and_saves_the_data_of_an_application() {
 }
 
 #[test]
+fn a_shell_that_is_terminated_leaves_the_queue_of_a_lock() {
+    let (_directory, path) = place();
+    let mut owner = shell(&path);
+    let application = open(&path);
+    let waiting = || application.client().locks().wait().unwrap()[0].waiting;
+    owner.done("lock acquire job ttl=1h");
+
+    let mut other = shell(&path);
+    other.send("lock acquire job wait=1h");
+    until("it waits", || waiting() == 1);
+    assert_eq!(other.terminate().0, Some(15));
+    assert_eq!(waiting(), 0);
+}
+
+#[test]
 fn an_application_joins_a_shell_and_takes_over_with_its_locks_and_transactions() {
     for is_killed in [false, true] {
         let (_directory, path) = place();
