@@ -21,8 +21,8 @@ use psdb::proto::v1;
 use psdb::protocol::{
     AccessChange, AccessRequest, Among, Condition, ConstraintRequest, DocumentChange, Edit,
     Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat, IndexDefinition, Introduction,
-    LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reply, RequestOwner, Returned, Right,
-    ShardRequest, Stage, Stamp, Target, Wanted, WorkerTraits,
+    LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reads, Reply, RequestOwner, Returned,
+    Right, ShardRequest, Stage, Stamp, Target, TransactionRequest, Wanted, WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
@@ -495,6 +495,9 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
     let filter = || "lambda d: True".to_owned();
     let deny_full_scan = false;
     let all = Among::After(None);
+    let documents = vec![Reads { database, keys: vec![0], ..Reads::default() }];
+    let time = Duration::from_millis(1);
+    let queue = TransactionRequest::Queue { holder: 1, documents, time, drains: false };
     // A part of a pipeline has no public fields. This one has no steps.
     let end = serde_json::json!([{"number": 0, "prefix": ""}, "Pass"]);
     let segment = serde_json::json!({"steps": [], "end": end, "strict": false});
@@ -540,6 +543,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::NextPage { handle: 1, cursor: 1 }, readers),
         (ShardRequest::CloseCursor { handle: 1 }, readers),
         (ShardRequest::KeepCursor { handle: 1 }, readers),
+        (queue.into(), readers),
         (ShardRequest::Count { database, handle: 4, filter: None, deny_full_scan }, readers),
         (ShardRequest::Explain { database, handle: 5, query: query(), analyze: false }, readers),
         (ShardRequest::Stats { database }, readers),
