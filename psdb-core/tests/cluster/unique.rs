@@ -1,6 +1,7 @@
 //! Proves that no way of writing gives two documents one value of a unique index, and that a value
 //! is free again however its document lets go of it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -145,6 +146,43 @@ async fn many_documents_are_stored_as_single_ones_in_their_order() -> Result<(),
         let stored = all.find_all().select("lambda d: d['n']").typed::<u64>().await?;
         let expected: Vec<_> = model.iter().filter_map(|it| it["n"].as_u64()).collect();
         assert_eq!(stored.try_collect::<Vec<_>>().await?, expected, "round {round}");
+    }
+    Ok(())
+}
+
+/// The transactions of a large call overlap, until a document repeats an id or a value.
+#[tokio::test(start_paused = true)]
+async fn a_large_call_with_few_repeats_is_stored_in_its_order() -> Result<(), Error> {
+    let cluster = three_and_three(1).start().await?;
+    cluster.delay(Duration::from_millis(5));
+    let below = |n| cluster.env().random_below(n);
+    for round in 0..10 {
+        let all = cluster.client().create_database("all").shards([1, 4][round % 2]).unique("x");
+        let all = all.await?;
+        let (mut ids, mut values) = (BTreeSet::new(), BTreeSet::new());
+        let mut insert_into_model =
+            |(id, x): &(u64, u64)| !ids.contains(id) && values.insert(*x) && ids.insert(*id);
+
+        // A stored document, or one in the call, takes an id or a value of a later one.
+        let mut pairs: Vec<_> = (0..3_200).map(|n| (n, n)).collect();
+        let stored = [(below(3_200), 9_000), (9_000, below(3_200)), (9_001, 9_001)][round % 3];
+        for _ in 0..round / 3 {
+            let (at, other) = (below(3_200) as usize, below(3_200));
+            pairs[at] = if below(2) == 0 { (other, pairs[at].1) } else { (pairs[at].0, other) };
+        }
+        let document = |(id, x): &(u64, u64)| json!({"_id": id.to_string(), "x": x});
+        all.insert_one(&document(&stored)).await?;
+        insert_into_model(&stored);
+
+        let results = all.insert_many(pairs.iter().map(document)).await?;
+        for (pair, result) in pairs.iter().zip(results) {
+            let found = result.as_ref().ok().map(|it| it.version);
+            assert_eq!(found, insert_into_model(pair).then_some(1), "{round} {pair:?} {result:?}");
+        }
+        assert_eq!(all.count_all().await?.count, ids.len() as u64, "round {round}");
+        let again = all.insert_many(values.iter().step_by(50).map(|x| json!({"x": x}))).await?;
+        assert!(again.iter().all(|it| matches!(it, Err(Error::UniqueViolation { .. }))));
+        cluster.client().delete_database("all").await?;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::Transaction;
 use super::state::{Origin, Write};
 use crate::client::database::{Database, shard_of};
 use crate::client::route::map_cache::Route;
-use crate::codec::{EncodedDocument, Metadata};
+use crate::codec::EncodedDocument;
 use crate::protocol::{IndexDefinition, shard_calls};
 use crate::shard::{UniqueKey, claim_body, owner_in};
 use crate::types::{DocumentId, Error, Result, Value};
@@ -166,9 +166,8 @@ impl Transaction {
         Gain { claim, id, .. }: &Gain<'_>,
         before: Option<EncodedDocument>,
     ) -> Result<()> {
-        let now = self.router().env().now();
-        let metadata = Metadata { id: claim.clone(), version: 1, created_at: now, updated_at: now };
-        let after = Some(claim_body(id, shard_of(route, id)?)?.with_metadata(&metadata));
+        // Only the owner is read from it, so it needs no metadata before the commit.
+        let after = Some(claim_body(id, shard_of(route, id)?)?);
         let (shard, key) = (shard_of(route, claim)?, (route.info.id.hidden(), claim.clone()));
 
         let mut state = self.0.state.lock();

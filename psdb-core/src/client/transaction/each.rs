@@ -6,6 +6,7 @@
 //! Invariant: a document is refused only by a constraint that its shard still has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::Transaction;
 use super::claims::{Gain, Refused, violation};
@@ -15,7 +16,7 @@ use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::Inserted;
 use crate::client::write::insert::NewDocument;
 use crate::codec::EncodedDocument;
-use crate::protocol::{Edit, Fields};
+use crate::protocol::{Edit, Fields, key_of};
 use crate::query::{BoundPrograms, Meter};
 use crate::types::{DocumentId, Error, LogIndex, Result, Term};
 
@@ -50,10 +51,7 @@ impl Transaction {
             let id = new.id.as_ref().ok_or_else(|| Error::unexpected_response("the client"))?;
             let (draft, first) = (self.new_document(new, id), gains.len());
             if let (Ok((document, _)), None) = (&draft, present) {
-                gains.extend(route.unique.iter().filter_map(|index| {
-                    let claim = index.claim_of(document)?;
-                    Some(Gain { index, claim, id: id.clone(), document: document.clone() })
-                }));
+                gains.extend(gains_of_new(&route, id, document));
             }
             drafts.push((id, draft, present, first..gains.len()));
         }
@@ -107,6 +105,37 @@ impl Transaction {
             self.check_definitions(&route, id).await?;
         }
         Ok(results)
+    }
+
+    /// Inserts a document without any read: the shards refuse the commit if its id or a claim
+    /// exists. `used` has the hashes of the ids and claims that were sent, and gets its own.
+    ///
+    /// Returns `None` if the document may be refused. The transaction must not be committed then.
+    pub(crate) fn insert_unread(
+        &self,
+        route: &Arc<Route>,
+        (id, new): (&DocumentId, &NewDocument),
+        used: &mut BTreeSet<u64>,
+    ) -> Option<Inserted> {
+        let (document, origin) = self.new_document(new, id).ok()?;
+        let gains: Vec<_> = gains_of_new(route, id, &document).collect();
+        check(route, (id, &document), &gains, &BTreeMap::new()).ok()?;
+        used.insert(key_of(id)).then_some(())?;
+        for gain in &gains {
+            used.insert(key_of(&gain.claim)).then_some(())?;
+            self.put_claim(route, gain, None).ok()?;
+        }
+
+        let version = if new.has_metadata { document.metadata().ok()?.version } else { 1 };
+        let shard = shard_of(route, id).ok()?;
+        let mut state = self.0.state.lock();
+        if state.routes.is_empty() {
+            state.routes.insert(route.info.name.clone(), route.clone());
+        }
+        let write = Write { shard, before: None, after: Some(document), origin };
+        state.put((route.info.id, id.clone()), write);
+        state.has_all_claims = true;
+        Some(Inserted { id: id.clone(), version, shard, term: Term(0), index: LogIndex(0) })
     }
 
     /// Writes different documents at one moment, so they can exchange unique values. Returns those
@@ -177,6 +206,18 @@ impl Transaction {
         }
         Ok(refused)
     }
+}
+
+/// The values that a new document needs.
+fn gains_of_new<'r>(
+    route: &'r Route,
+    id: &DocumentId,
+    document: &EncodedDocument,
+) -> impl Iterator<Item = Gain<'r>> {
+    route.unique.iter().filter_map(|index| {
+        let claim = index.claim_of(document)?;
+        Some(Gain { index, claim, id: id.clone(), document: document.clone() })
+    })
 }
 
 /// Checks a document against the constraints. `owners` has the values that are taken, by claim.

@@ -6,6 +6,7 @@
 //!
 //! If the database is known to have a unique index, all documents go to the transactions at once.
 //! Not so under an idempotency key, because another attempt may not know of the index.
+//! A large call tries `optimistic` first.
 //!
 //! Invariants:
 //! 1. The results are those of single insertions in the order of the documents.
@@ -32,14 +33,14 @@ use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id};
 
 /// The most documents that one transaction inserts for a call that has not asked for one.
-const CLAIMED_DOCUMENTS: usize = 1_000;
+pub(super) const CLAIMED_DOCUMENTS: usize = 1_000;
 /// The most bytes of them, unless a single one is larger.
-const CLAIMED_BYTES: usize = 4 << 20;
+pub(super) const CLAIMED_BYTES: usize = 4 << 20;
 /// How many batches of a call may be under way to one shard: some are applied, some are written to
 /// the log, and the others wait there for their turn.
 const BATCHES_AT_ONCE: usize = 8;
 /// Larger batches are sent one after the other, so that each has all of a slow connection.
-const OVERLAPPING_BYTES: usize = 1 << 20;
+pub(super) const OVERLAPPING_BYTES: usize = 1 << 20;
 
 /// A document that is about to be stored.
 pub(crate) struct NewDocument {
@@ -82,7 +83,7 @@ impl NewDocument {
 }
 
 /// The position of a document in its call, and its id.
-type Placed = (usize, DocumentId);
+pub(super) type Placed = (usize, DocumentId);
 
 /// The positions of the documents that have the id of an earlier one.
 type Repeats = BTreeSet<usize>;
@@ -226,7 +227,7 @@ impl Database {
 
     async fn store_routed(
         &self,
-        route: &Route,
+        route: &Arc<Route>,
         documents: &[NewDocument],
         call: WriteCall,
     ) -> Result<Vec<Result<Inserted>>> {
@@ -238,6 +239,10 @@ impl Database {
         if route.unique.is_empty() || call.idempotency_key.is_some() {
             unclaimed =
                 self.store_by_shard(route, (documents, unclaimed), call, &mut results).await?;
+        } else if documents.len() >= CLAIMED_DOCUMENTS {
+            self.check_alone("writing")?;
+            let all = (documents, &unclaimed[..]);
+            unclaimed = Box::pin(self.store_optimistically(route, all, &mut results)).await;
         }
         if !unclaimed.is_empty() {
             Box::pin(self.store_with_claims(documents, &unclaimed, call, &mut results)).await;

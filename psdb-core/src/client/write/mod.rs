@@ -23,6 +23,7 @@ pub(super) mod many;
 mod old_receipts;
 pub(super) mod once;
 pub(super) mod one;
+mod optimistic;
 pub(super) mod patch;
 mod reinsert;
 mod runs;

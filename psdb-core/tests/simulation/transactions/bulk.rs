@@ -1,7 +1,8 @@
 //! Bulk inserts, whose batches and log entries overlap, keep the promises of small writes.
 //!
 //! Each load has more documents than two batches. Meanwhile transactions insert some of its ids if
-//! they are absent, and a lambda counts up. Both need the state after all earlier entries.
+//! they are absent, and a lambda counts up. Both need the state after all earlier entries. In
+//! half of the seeds there is a unique index, so the loads are overlapping transactions.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -36,7 +37,13 @@ impl Records {
 }
 
 pub(super) async fn run(stage: &Stage) {
-    let database = stage.client().create_database(DATABASE).shards(1).await.expect("creates");
+    let create = stage.client().create_database(DATABASE);
+    let create = match stage.below(4) {
+        0 => create.shards(1).unique("by"),
+        1 => create.shards(2).unique("by"),
+        _ => create.shards(1),
+    };
+    let database = create.await.expect("creates");
     database.insert_one(&json!({"_id": "counter", "n": 0})).await.expect("inserts");
 
     let records = Records::default();

@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use psdb_core::client::Expiry;
+use psdb_core::client::{Expiry, TimeUnit};
 use psdb_core::world::FaultClass;
 use psdb_core::{Client, DocumentId, Error, Result, Timestamp, Transaction, lambda};
 use serde_json::json;
@@ -36,7 +36,9 @@ struct Tickets<'a> {
 
 pub(super) async fn run(stage: &Stage) {
     let database = stage.client().create_database(DATABASE).shards(SHARDS).await.expect("creates");
-    database.set_expiry(Expiry::at("expires")).await.expect("sets it");
+    // Texts mean the same times in each unit.
+    let unit = if stage.one_in(2) { TimeUnit::Seconds } else { TimeUnit::Milliseconds };
+    database.set_expiry_in(Expiry::at("expires"), unit).await.expect("sets it");
     let tickets = Tickets { stage, all: RefCell::default() };
 
     // Such small differences count as right clocks, so each leader goes on deleting.
