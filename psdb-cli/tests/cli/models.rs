@@ -121,15 +121,17 @@ fn an_import_equals_its_single_writes_in_order() {
                 shell.ask(&format!("import '{}' --on-conflict {on_conflict}", file.display()));
 
             let case = format!("seed {seed}, round {round}, {on_conflict}");
+            let expected: Vec<_> =
+                lines.iter().map(|line| write(&mut model, line, on_conflict)).collect();
+            assert_eq!(stored(&mut shell), model, "{case}");
+
             let failures = answer["failures"].as_array().cloned().unwrap_or_default();
-            for (number, line) in (1..).zip(&lines) {
-                let expected = write(&mut model, line, on_conflict);
+            for (number, expected) in (1..).zip(expected) {
                 let failure = failures.iter().find(|failure| failure["line"] == number);
                 let reason = failure.map(|failure| failure["reason"].as_str().expect("a reason"));
                 let is_right = reason.map_or(expected.is_empty(), |it| expected.contains(&it));
                 assert!(is_right, "{case}, line {number}: {reason:?} instead of {expected:?}");
             }
-            assert_eq!(stored(&mut shell), model, "{case}");
         }
     }
 }
