@@ -126,7 +126,7 @@ async fn a_deletion_just_after_a_change_of_leader_is_obeyed_when_it_returns() {
     }
 }
 
-/// Both run with the node's own client, so only the node can notice the change.
+/// Over gRPC both run with the node's own client, so only the node can notice the change.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undo_and_a_copy_end_with_the_permission_of_their_user() {
     const DOCUMENTS: u64 = 40_000;
@@ -157,7 +157,7 @@ async fn an_undo_and_a_copy_end_with_the_permission_of_their_user() {
     let token = create_user(&operator, "copier", "admin").await;
     let copy = v1::CopyDatabaseRequest {
         database: "films".into(),
-        at,
+        at: at.clone(),
         to: "copy".into(),
         ..Default::default()
     };
@@ -170,6 +170,17 @@ async fn an_undo_and_a_copy_end_with_the_permission_of_their_user() {
         owner.get_database("copy").await.map_or(Ok(()), Err)
     })
     .await;
+
+    // A client that copies by itself may not delete its copy any more.
+    let own = connect(&served, &create_user(&operator, "own", "admin").await).await;
+    let own = own.database("films");
+    let (copied, ()) = tokio::join!(
+        own.copy_as_of(FeedPlace::token(at), "left"),
+        revoke_when("own", "left", |count| count > 0)
+    );
+    let refusal = copied.expect_err("it has no right");
+    assert_eq!(refusal.code(), psdb::Code::PermissionDenied, "{refusal}");
+    assert!(refusal.to_string().contains("'left' is incomplete"), "{refusal}");
 
     let token = create_user(&operator, "undoer", "admin").await;
     let undo = v1::ApplyUndoRequest { database: "films".into(), plan };

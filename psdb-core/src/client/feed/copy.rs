@@ -165,17 +165,28 @@ fn copy<'a>(
         if !is_left {
             unfinished.client = None;
         }
-        match filled {
-            Err(cause) if is_left => Err(Error::Unavailable {
-                what: "the cluster".into(),
-                reason: format!(
-                    "the copy '{name}' is incomplete, so delete it if it stays: {cause}"
-                ),
-                outcome: Outcome::Unknown,
-            }),
-            filled => filled,
-        }
+        filled.map_err(|cause| if is_left { incomplete(name, cause) } else { cause })
     })
+}
+
+/// The error of a copy that could not be deleted. A refusal keeps its code, since no retry helps.
+fn incomplete(name: &str, cause: Error) -> Error {
+    let advice = format!("the copy '{name}' is incomplete, so delete it if it stays");
+    let error = match cause {
+        Error::Unsettled { cause } => return incomplete(name, *cause),
+        Error::PermissionDenied { user, action } => {
+            Error::PermissionDenied { user, action: format!("{action}; {advice}") }
+        }
+        Error::Unauthenticated { reason } => {
+            Error::Unauthenticated { reason: format!("{reason}; {advice}") }
+        }
+        cause => Error::Unavailable {
+            what: "the cluster".into(),
+            reason: format!("{advice}: {cause}"),
+            outcome: Outcome::Unknown,
+        },
+    };
+    error.unsettled()
 }
 
 /// Copies the documents in the order of their ids.
