@@ -83,6 +83,8 @@ type LateCommands<C> = Box<dyn FnOnce(Timestamp) -> Vec<NamedCommand<C>> + Send>
 pub(crate) enum Commands<C> {
     /// These commands.
     Ready(Vec<NamedCommand<C>>),
+    /// These commands, for which the caller has called [`Group::find_room`].
+    WithRoom(Vec<NamedCommand<C>>),
     /// The commands that this function returns when the entry is written. It gets the time of the
     /// entry. This replica has then applied everything that it has proposed before. The function
     /// must be short, because the group writes nothing meanwhile. They count as `bytes` for the
@@ -284,11 +286,15 @@ impl<S: StateMachine> Group<S> {
         let has_scopes = self.supports(Feature::Scopes);
         let encode =
             move |(id, command): NamedCommand<S::Command>| Self::encode(id, &command, has_scopes);
+        let _room = if let Commands::Ready(commands) = &commands {
+            let growing = commands.iter().filter(|(_, command)| S::grows(command));
+            let size_bytes = growing.map(|(_, command)| S::size_bytes(command)).sum();
+            self.find_room(size_bytes).await?
+        } else {
+            None
+        };
         let written = match commands {
-            Commands::Ready(commands) => {
-                let growing = commands.iter().filter(|(_, command)| S::grows(command));
-                let size_bytes = growing.map(|(_, command)| S::size_bytes(command)).sum();
-                let _room = self.find_room(size_bytes).await?;
+            Commands::Ready(commands) | Commands::WithRoom(commands) => {
                 let requests = commands.into_iter().map(encode).collect();
                 self.0.proposer.propose_together(requests, timeout).await?
             }

@@ -65,6 +65,11 @@ impl Transactions {
             Some(refusal) => {
                 Commands::Ready(vec![(request, step(TransactionStep::Refuse(refusal)))])
             }
+            // It depends on no state, so it can be logged while an earlier entry is applied.
+            None if part.seen.reads.is_empty() => {
+                let prepare = TransactionStep::Prepare { part, tested: LogIndex(0) };
+                Commands::WithRoom(vec![(request, step(prepare))])
+            }
             None => {
                 let (replica, bytes) = (replica.clone(), part.size_bytes());
                 let make = move |_| vec![(request, step(tested(&replica, part)))];
@@ -133,9 +138,6 @@ impl Transactions {
 
 /// The step for a part, after the test of its reads against the entries that are applied.
 fn tested(replica: &Group<Shard>, mut part: TransactionPart) -> TransactionStep {
-    if part.seen.reads.is_empty() {
-        return TransactionStep::Prepare { part, tested: LogIndex(0) };
-    }
     let (tested, state) = replica.state_at();
     let reads = ReadSet::new(std::mem::take(&mut part.seen.reads));
     if state.recent().is_unchanged(&reads, part.seen.since, tested) {
