@@ -1,10 +1,11 @@
 //! Clients race for a few email addresses, with plain calls and in transactions, while users are
 //! deleted and the database is cleared. In half of the seeds the unique index is created meanwhile.
-//! Once it is ready, no moment has two users with one address.
+//! Once it is ready, no moment has two users with one address, and a copy can take it along.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use psdb_core::client::{FeedPlace, Retention};
 use psdb_core::{
     Client, Database, Document, DocumentId, Error, Result, Transaction, Value, lambda,
 };
@@ -17,6 +18,7 @@ const DATABASE: &str = "users";
 const INDEX: &str = "email";
 const USERS: u64 = 6;
 const ADDRESSES: u64 = 5;
+const COPIES: u64 = 4;
 
 struct Users<'a> {
     stage: &'a Stage,
@@ -30,13 +32,26 @@ pub(super) async fn run(stage: &Stage) {
     let create = stage.client().create_database(DATABASE).shards(SHARDS);
     let database = if is_ready { create.unique(INDEX) } else { create }.await.expect("creates");
     let users = Users { stage, is_ready: Cell::new(is_ready), refused: Cell::default() };
+    let has_feed = stage.one_in(3);
+    if has_feed {
+        database.enable_feed(Retention::default()).await.expect("switches");
+    }
 
-    let create_index = async {
+    let mut copies = Vec::new();
+    let beside = async {
         while !users.is_ready.get() && stage.next_turn().await {
             drop(users.create_index(&database).await.inspect_err(assert_no_mistake));
         }
+        for name in (0..COPIES).map(|number| format!("copy-{number}")) {
+            if has_feed && stage.next_turn().await && copy(stage, &database, &name).await.is_ok() {
+                copies.push(name);
+            }
+        }
     };
-    stage.under_faults(async |_, client| users.use_once(&client).await, create_index).await;
+    stage.under_faults(async |_, client| users.use_once(&client).await, beside).await;
+    for name in &copies {
+        judge(&stage.client().database(name)).await;
+    }
 
     // Each attempt may only delete some of the duplicates.
     for _ in 0..USERS {
@@ -46,7 +61,16 @@ pub(super) async fn run(stage: &Stage) {
     }
     assert!(users.is_ready.get(), "the index cannot be created");
     judge(&database).await;
-    println!("unique: {} writes were refused", users.refused.get());
+    println!("unique: {} writes were refused, {} copies", users.refused.get(), copies.len());
+}
+
+/// Copies the users of a moment ago with their unique index.
+async fn copy(stage: &Stage, database: &Database, name: &str) -> Result<u64> {
+    let place = FeedPlace::token(database.feed_token().await?);
+    stage.setting.pause(2_000).await;
+    let copied = database.copy_with_constraints(place, name).await;
+    assert!(!matches!(copied, Err(Error::Duplicates { .. })), "{copied:?}");
+    copied
 }
 
 fn address(number: u64) -> String {
