@@ -207,7 +207,6 @@ async fn a_transaction_cannot_renew_what_has_expired() {
     assert!(matches!(committed, Err(Error::TransactionConflict { .. })), "{committed:?}");
 }
 
-/// Expiry that would delete every document at once, or that names no field, is refused.
 /// The shards learn of a commit after its caller, so the next write may come first.
 #[tokio::test(start_paused = true)]
 async fn a_write_does_not_find_what_a_transaction_has_just_left_expired() -> psdb_core::Result<()> {
@@ -224,6 +223,7 @@ async fn a_write_does_not_find_what_a_transaction_has_just_left_expired() -> psd
     Ok(())
 }
 
+/// Expiry that would delete every document at once, or that names no field, is refused.
 #[tokio::test(start_paused = true)]
 async fn wrong_expiry_is_refused() {
     let cluster = embedded(3_217).await;

@@ -124,6 +124,8 @@ impl Sample {
         let Sample { documents, with_field, with_time, in_other_unit, without_zone, .. } = *self;
         let other =
             if unit == TimeUnit::Seconds { TimeUnit::Milliseconds } else { TimeUnit::Seconds };
+
+        // Only the first of these causes is named.
         Some(if documents == 0 {
             return None;
         } else if with_field == 0 {

@@ -19,7 +19,7 @@ use super::source::{Source, States, moment_lost};
 use super::{Event, FeedPlace};
 use crate::client::write::once::LongChange;
 use crate::client::{Client, Database, Document, Transaction};
-use crate::protocol::{Definition, FeedState, IndexDefinition};
+use crate::protocol::{FeedState, IndexDefinition};
 use crate::query::lambda;
 use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, Result, Timestamp, validate_database_name,
@@ -110,7 +110,7 @@ fn copy<'a>(
         let client = database.client().without_key();
         let mut constraints = database.definitions().await?;
         let indexes = distinct_indexes(&constraints, with_constraints);
-        constraints.retain(|it| with_constraints && is_copied_constraint(it));
+        constraints.retain(|it| with_constraints && it.is_ready_check());
 
         // A task sees the end of the creation, also if this future gives up or is dropped.
         let creator = client.with_timeout(client.timeout().max(CLEANUP_TIMEOUT));
@@ -235,14 +235,6 @@ async fn states_after_scan(source: &Source, before: &States) -> Result<States> {
         Some(time) => Err(Error::AcrossClear { time }),
         None => Ok(states),
     }
-}
-
-/// Whether a definition is a unique index or a rule that holds.
-fn is_copied_constraint(definition: &IndexDefinition) -> bool {
-    matches!(
-        definition.meaning(),
-        Definition::Unique { pending: None, .. } | Definition::Rule { pending: None, .. }
-    )
 }
 
 /// The indexes that a copy is created with, none of them unique. Unique indexes with conditions can
