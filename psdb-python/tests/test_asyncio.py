@@ -1,7 +1,6 @@
 """Proves that `psdb.aio` has the same methods, and leaves its event loop free."""
 
 import asyncio
-import time
 
 import psdb
 import pytest
@@ -65,19 +64,21 @@ def test_a_waiting_call_leaves_the_loop_free_and_can_be_cancelled():
 
 
 @pytest.mark.parametrize("turns", range(6))
-def test_a_task_that_is_cancelled_around_its_grant_leaves_no_lock(turns):
+def test_a_task_that_is_cancelled_around_its_grant_leaves_no_lock(tmp_path, turns):
     async def use(db):
         async with db.lock("busy", wait=600, ttl=600):
             pass
 
     async def main():
-        async with await aio.memory() as db, asyncio.timeout(30):
-            async with db.lock("busy"):
-                task = asyncio.create_task(use(db))
-                while (await db.locks())[0]["waiting"] == 0:
+        async with await aio.open(tmp_path) as db, asyncio.timeout(30):
+            # The loop stands still while the blocking client hands the lock over.
+            with psdb.open(tmp_path) as blocking:
+                with blocking.lock("busy"):
+                    task = asyncio.create_task(use(db))
+                    while (await db.locks())[0]["waiting"] == 0:
+                        pass
+                while blocking.locks()[0]["waiting"] == 1:
                     pass
-            # The answer is there before the loop goes on.
-            time.sleep(0.05)
             for _ in range(turns):
                 await asyncio.sleep(0)
             task.cancel()
