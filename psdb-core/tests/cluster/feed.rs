@@ -315,18 +315,26 @@ async fn a_resumed_live_query_has_its_first_now() -> Result<()> {
 async fn readers_that_lose_their_pages_miss_and_repeat_nothing() -> Result<()> {
     let (_cluster, notes) = embedded().await?;
     let (start, text) = (notes.feed_token().await?, "x".repeat(100_000));
-    let ids = notes.insert_all((0..40).map(|_| json!({"text": text}))).await?;
-    let mut expected: Vec<_> = ids.iter().map(|it| format!("insert {} - -", it.id)).collect();
+    let mut expected = Vec::new();
+    for _ in 0..40 {
+        let id = notes.insert_one(&json!({"text": text})).await?.id;
+        expected.push(format!("insert {id} - -"));
+        notes.insert_one(&json!({"title": "the filter raises on it"})).await?;
+    }
     expected.sort();
 
     let mut readers = Vec::new();
     for _ in 0..200 {
-        let mut feed = notes.watch().after(&start).await?;
+        let mut feed = notes.watch().filter("lambda d: d['text']").after(&start).await?;
         let first = take(&mut feed, 2).await?;
         readers.push((feed, first));
     }
     for (mut feed, mut seen) in readers.into_iter().step_by(20) {
         seen.extend(take(&mut feed, 38).await?);
+        while let Ok(batch) = tokio::time::timeout(TIMEOUT, feed.next()).await {
+            assert!(batch.expect("the feed goes on")?.events.is_empty());
+        }
+        assert_eq!(feed.skipped().count, 40);
         seen.sort();
         assert_eq!(seen, expected);
     }

@@ -14,6 +14,7 @@
 //! 1. The token is after exactly the records that were returned or filtered out. A call that fails
 //!    passes none.
 //! 2. At most two pages of each shard are in memory.
+//! 3. Skipped documents are counted when their page arrives, and once. See [`Counted`].
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::client::route::feed_poll::{FeedPoll, Polled};
 use crate::client::route::reader_memory::Reservation;
 use crate::env::{Env, Instant};
 use crate::protocol::{Cause, FeedPage, FeedRecord, SkippedDocuments, Stamp};
-use crate::types::{PlantedBug, Result, ShardId, is_planted};
+use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 
 /// How long a shard waits for records, and the least time between two batches without events.
 const WAIT: Duration = Duration::from_secs(1);
@@ -51,10 +52,26 @@ pub(super) struct Merge {
     has_advanced: bool,
 }
 
+/// Skipped documents of one lane that are counted, although the token may be before some of them.
+///
+/// A page does not say where they are. So a reader that has lost it asks again from its start, and
+/// leaves out that many.
+#[derive(Clone, Copy)]
+pub(super) struct Counted {
+    lane: usize,
+    /// They are the first ones after this record.
+    after: Stamp,
+    count: u64,
+}
+
 /// The records of one shard.
 struct Lane {
     shard: ShardId,
     polled: Arc<Polled>,
+    /// The record before the page.
+    start: Stamp,
+    /// How many skipped documents after the page are counted already.
+    surplus: u64,
     /// How many records of the page are passed.
     passed: usize,
     /// The next record; `None` after the last one of the page.
@@ -68,15 +85,20 @@ struct Lane {
 impl Merge {
     /// Begins to ask the shards for their records after a token. If it `awaits_all`, the first
     /// batch is the earliest of all shards.
-    pub(super) fn new(source: Source, shards: &[ShardId], token: Token, awaits_all: bool) -> Merge {
-        let router = source.database.router();
-        let now = router.env().instant();
-        let lane = |(shard, stamp): (&ShardId, &Stamp)| {
-            let empty = FeedPage { end: *stamp, ..FeedPage::default() };
-            Lane::new(&source, *shard, router.polled(empty, now), awaits_all)
+    pub(super) fn new(
+        source: Source,
+        shards: &[ShardId],
+        (token, counted): (Token, &[Counted]),
+        awaits_all: bool,
+    ) -> Merge {
+        let now = source.database.router().env().instant();
+        let lane = |(number, (shard, stamp)): (usize, (&ShardId, &Stamp))| {
+            let counted = counted.iter().find(|it| it.lane == number);
+            let (start, surplus) = counted.map_or((*stamp, 0), |it| (it.after, it.count));
+            Lane { surplus, ..Lane::empty(&source, *shard, start, awaits_all) }
         };
         Merge {
-            lanes: shards.iter().zip(&token.stamps).map(lane).collect(),
+            lanes: shards.iter().zip(&token.stamps).enumerate().map(lane).collect(),
             returned: now,
             source,
             token,
@@ -114,6 +136,15 @@ impl Merge {
                 return Ok(FeedBatch { events, token: Some(self.token.clone()) });
             }
         }
+    }
+
+    /// What another merge from the same token must not count.
+    pub(super) fn counted(&self) -> Vec<Counted> {
+        let of = |(lane, Lane { polled, start, surplus, head, .. }): (usize, &Lane)| match head {
+            Some(_) => Counted { lane, after: *start, count: polled.page.skipped.count + surplus },
+            None => Counted { lane, after: polled.page.end, count: *surplus },
+        };
+        self.lanes.iter().enumerate().map(of).filter(|counted| counted.count > 0).collect()
     }
 
     /// Reserves the memory for the next records of these lanes, if they are large.
@@ -203,28 +234,42 @@ impl Merge {
     fn receive(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         let mut received = Poll::Pending;
         for number in 0..self.lanes.len() {
-            let lane = &mut self.lanes[number];
+            let (lane, place) = (&mut self.lanes[number], self.token.stamps[number]);
             if lane.head.is_some() {
                 continue;
             }
             match lane.next.poll_unpin(context) {
                 Poll::Pending => continue,
-                Poll::Ready(Ok(page)) => *lane = Lane::new(&self.source, lane.shard, page, false),
+                Poll::Ready(Ok(page)) => self.begin_page(number, page)?,
+                // Only records before the token may be gone. The count can then be too high.
+                Poll::Ready(Err(Error::FeedGap { .. })) if lane.polled.page.end < place => {
+                    *lane = Lane::empty(&self.source, lane.shard, place, false);
+                }
                 Poll::Ready(Err(error)) => {
                     lane.is_awaited = false;
                     lane.next = poll(&self.source, lane.shard, lane.polled.page.end, WAIT);
                     return Poll::Ready(Err(self.source.named(error)));
                 }
             }
-            self.begin_page(number)?;
             received = Poll::Ready(Ok(()));
         }
         received
     }
 
-    fn begin_page(&mut self, lane: usize) -> Result<()> {
-        self.skipped.add(self.lanes[lane].polled.page.skipped.clone());
-        self.look_ahead(lane)
+    /// Replaces the page of a lane by the next. Leaves out what was returned or counted before.
+    fn begin_page(&mut self, number: usize, polled: Arc<Polled>) -> Result<()> {
+        let (lane, page) = (&mut self.lanes[number], &polled.page);
+        let known = lane.surplus.min(page.skipped.count);
+        let count = page.skipped.count - known;
+        self.skipped.add(SkippedDocuments { count, ..page.skipped.clone() });
+        lane.surplus -= known;
+
+        lane.passed = page.records.partition_point(|it| it.0 <= self.token.stamps[number]);
+        lane.start = lane.polled.page.end;
+        lane.is_awaited = false;
+        lane.next = poll(&self.source, lane.shard, page.end, WAIT);
+        lane.polled = polled;
+        self.look_ahead(number)
     }
 
     /// Passes the next record of a lane.
@@ -243,18 +288,22 @@ impl Merge {
             *head = Some((*stamp, FeedRecord::read(bytes.clone())?));
         } else {
             *head = None;
-            self.has_advanced |= self.token.stamps[number] != polled.page.end;
-            self.token.stamps[number] = polled.page.end;
+            let place = &mut self.token.stamps[number];
+            self.has_advanced |= *place < polled.page.end;
+            *place = polled.page.end.max(*place);
         }
         Ok(())
     }
 }
 
 impl Lane {
-    fn new(source: &Source, shard: ShardId, polled: Arc<Polled>, is_awaited: bool) -> Lane {
-        let wait = if is_awaited { Duration::ZERO } else { WAIT };
-        let next = poll(source, shard, polled.page.end, wait);
-        Lane { shard, polled, passed: 0, head: None, is_awaited, next }
+    /// A lane that asks for its first page.
+    fn empty(source: &Source, shard: ShardId, start: Stamp, is_awaited: bool) -> Lane {
+        let router = source.database.router();
+        let page = FeedPage { end: start, ..FeedPage::default() };
+        let polled = router.polled(page, router.env().instant());
+        let next = poll(source, shard, start, if is_awaited { Duration::ZERO } else { WAIT });
+        Lane { shard, polled, start, surplus: 0, passed: 0, head: None, is_awaited, next }
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 
-use super::merge::Merge;
+use super::merge::{Counted, Merge};
 use super::source::Source;
 use super::token::Token;
 use super::{Event, EventKind, FeedBatch};
@@ -39,6 +39,7 @@ pub struct Feed {
     /// Has the [`Steps`] of the changes between two polls.
     slot: Arc<Slot>,
     skipped: SkippedDocuments,
+    counted: Vec<Counted>,
     /// The memory of the last batch, until the caller asks for the next.
     reserved: Option<Reservation>,
 }
@@ -63,12 +64,16 @@ pub(super) struct SnapshotScan {
 
 type Steps = BoxStream<'static, Step>;
 
-struct Step {
-    batch: Result<FeedBatch>,
-    /// What was skipped since the step before.
+/// A batch, and what belongs to its token.
+struct Progress {
+    batch: FeedBatch,
+    /// What was skipped since the batch before.
     skipped: SkippedDocuments,
+    counted: Vec<Counted>,
     reserved: Option<Reservation>,
 }
+
+type Step = Result<Progress>;
 
 impl Feed {
     pub(super) fn new(
@@ -81,7 +86,7 @@ impl Feed {
             snapshot.map_or(Phase::BeforeChanges, |it| Phase::Snapshot(it.steps(token.clone())));
         let slot = source.database.router().reader_memory.add_reader();
         let skipped = SkippedDocuments::default();
-        Feed { source, shards, token, phase, slot, skipped, reserved: None }
+        Feed { source, shards, token, phase, slot, skipped, counted: Vec::new(), reserved: None }
     }
 
     /// Waits for the next batch. If the future is dropped, no batch is lost.
@@ -111,8 +116,8 @@ impl Feed {
 
     /// The changes after the token.
     fn changes(&self) -> Steps {
-        let (source, shards, token) =
-            (self.source.clone(), self.shards.clone(), self.token.clone());
+        let (source, shards) = (self.source.clone(), self.shards.clone());
+        let (token, counted) = (self.token.clone(), self.counted.clone());
         let has_lost_pages = matches!(self.phase, Phase::Changes);
         let begin = async move {
             if has_lost_pages {
@@ -120,11 +125,15 @@ impl Feed {
                 env.sleep(MAX_RESTART_PAUSE.mul_f64(env.random_unit())).await;
             }
             // When memory is short, the pages of all shards may never be there at once.
-            let merge = Merge::new(source, &shards, token, !has_lost_pages);
+            let merge = Merge::new(source, &shards, (token, &counted), !has_lost_pages);
             stream::unfold(Box::new(merge), |mut merge| async move {
-                let batch = merge.next().await;
-                let skipped = std::mem::take(&mut merge.skipped);
-                Some((Step { batch, skipped, reserved: merge.reserved.take() }, merge))
+                let step = merge.next().await.map(|batch| Progress {
+                    batch,
+                    skipped: std::mem::take(&mut merge.skipped),
+                    counted: merge.counted(),
+                    reserved: merge.reserved.take(),
+                });
+                Some((step, merge))
             })
         };
         stream::once(begin).flatten().boxed()
@@ -141,9 +150,12 @@ impl Stream for Feed {
             Phase::BeforeChanges | Phase::Changes => (ready!(self.poll_changes(context)), false),
             Phase::Ended { .. } => (None, false),
         };
-        let Some(Step { batch, skipped, reserved }) = step else { return Poll::Ready(None) };
-        self.skipped.add(skipped);
-        self.reserved = reserved;
+        let Some(step) = step else { return Poll::Ready(None) };
+        let batch = step.map(|Progress { batch, skipped, counted, reserved }| {
+            self.skipped.add(skipped);
+            (self.counted, self.reserved) = (counted, reserved);
+            batch
+        });
 
         match &batch {
             Ok(FeedBatch { token: Some(_), .. }) if is_in_snapshot => {
@@ -176,17 +188,17 @@ impl SnapshotScan {
                 after: Some(document),
                 ..Event::bare(EventKind::Snapshot, time)
             };
-            let mut skipped = SkippedDocuments::default();
-            let batch = next_piece(&mut cursor).await.map(|documents| {
-                if !documents.is_empty() {
+            let step = next_piece(&mut cursor).await.map(|documents| {
+                let (batch, skipped) = if documents.is_empty() {
+                    let events = vec![Event::bare(EventKind::Ready, time)];
+                    (FeedBatch { events, token: Some(token.clone()) }, cursor.skipped())
+                } else {
                     let events = documents.into_iter().map(event).collect();
-                    return FeedBatch { events, token: None };
-                }
-                skipped = cursor.skipped();
-                let events = vec![Event::bare(EventKind::Ready, time)];
-                FeedBatch { events, token: Some(token.clone()) }
+                    (FeedBatch { events, token: None }, SkippedDocuments::default())
+                };
+                Progress { batch, skipped, counted: Vec::new(), reserved: None }
             });
-            Some((Step { batch, skipped, reserved: None }, (cursor, token, reserved)))
+            Some((step, (cursor, token, reserved)))
         };
         stream::unfold((cursor, token, reserved), step).boxed()
     }
