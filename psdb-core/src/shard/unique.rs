@@ -63,6 +63,14 @@ impl UniqueKey {
         self.fields.paths().len()
     }
 
+    /// Whether a body can have other claims than its stored form.
+    pub(crate) fn may_read_metadata(&self) -> bool {
+        let may_read = |path: &FieldPath| {
+            path.lambda().is_some() || path.names().next().is_some_and(|it| it.starts_with('_'))
+        };
+        self.condition.is_some() || self.fields.paths().iter().any(may_read)
+    }
+
     /// Refuses a document for which a lambda of the index has no value that could be claimed.
     pub(crate) fn check_lambdas(&self, id: &DocumentId, document: &EncodedDocument) -> Result<()> {
         let has_lambda = self.fields.paths().iter().any(|path| path.lambda().is_some());
@@ -110,7 +118,7 @@ impl UniqueKey {
 
     /// The id of the claim on these values. Values that are equal in Python have the same.
     pub(crate) fn claim_for(&self, values: &[Value]) -> DocumentId {
-        let mut key = Vec::new();
+        let mut key = Vec::with_capacity(64);
         for mut value in values.iter().cloned() {
             sort_fields(&mut value);
             key::encode_constant(&value, usize::MAX / 2, &mut key);

@@ -127,7 +127,7 @@ impl Transaction {
             None => None,
         };
 
-        let mut parts = parts_of(&self.0.state.lock(), id, receipt);
+        let mut parts = parts_of(&mut self.0.state.lock(), id, receipt);
         if parts.len() > 1 {
             // A shard that has given up waiting for an earlier transaction refuses older positions.
             let unread = parts.iter().filter(|(_, part)| part.seen.reads.is_empty());
@@ -162,7 +162,7 @@ impl Name {
 }
 
 fn parts_of(
-    state: &State,
+    state: &mut State,
     id: TransactionId,
     receipt: Option<(ShardId, Receipt)>,
 ) -> SortedMap<ShardId, TransactionPart> {
@@ -178,16 +178,19 @@ fn parts_of(
         }
     };
     let mut parts = SortedMap::new();
-    for ((database, id), write) in &state.writes {
-        let Some(commit) = write.commit(id) else { continue };
-        let writes = &mut parts.entry(write.shard).or_insert_with(empty).writes;
-        match writes.last_mut().filter(|writes| writes.database == *database) {
+    let written = state
+        .writes
+        .iter()
+        .filter_map(|((database, id), write)| Some((write.shard, *database, write.commit(id)?)));
+    for (shard, database, commit) in written.chain(std::mem::take(&mut state.unread)) {
+        let writes = &mut parts.entry(shard).or_insert_with(empty).writes;
+        match writes.last_mut().filter(|writes| writes.database == database) {
             Some(writes) => writes.commits.push(commit),
             None => {
-                let route = state.routes.values().filter(|route| route.info.id == *database);
+                let route = state.routes.values().filter(|route| route.info.id == database);
                 let claimed =
                     route.flat_map(|route| &*route.unique).map(|it| it.identity).collect();
-                writes.push(Writes { database: *database, commits: vec![commit], claimed });
+                writes.push(Writes { database, commits: vec![commit], claimed });
             }
         }
     }

@@ -6,7 +6,6 @@
 //! Invariant: a document is refused only by a constraint that its shard still has.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use super::Transaction;
 use super::claims::{Gain, Refused, violation};
@@ -16,7 +15,7 @@ use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::Inserted;
 use crate::client::write::insert::NewDocument;
 use crate::codec::EncodedDocument;
-use crate::protocol::{Edit, Fields, key_of};
+use crate::protocol::{Edit, Fields};
 use crate::query::{BoundPrograms, Meter};
 use crate::types::{DocumentId, Error, LogIndex, Result, Term};
 
@@ -107,37 +106,6 @@ impl Transaction {
         Ok(results)
     }
 
-    /// Inserts a document without any read: the shards refuse the commit if its id or a claim
-    /// exists. `used` has the hashes of the ids and claims that were sent, and gets its own.
-    ///
-    /// Returns `None` if the document may be refused. The transaction must not be committed then.
-    pub(crate) fn insert_unread(
-        &self,
-        route: &Arc<Route>,
-        (id, new): (&DocumentId, &NewDocument),
-        used: &mut BTreeSet<u64>,
-    ) -> Option<Inserted> {
-        let (document, origin) = self.new_document(new, id).ok()?;
-        let gains: Vec<_> = gains_of_new(route, id, &document).collect();
-        check(route, (id, &document), &gains, &BTreeMap::new()).ok()?;
-        used.insert(key_of(id)).then_some(())?;
-        for gain in &gains {
-            used.insert(key_of(&gain.claim)).then_some(())?;
-            self.put_claim(route, gain, None).ok()?;
-        }
-
-        let version = if new.has_metadata { document.metadata().ok()?.version } else { 1 };
-        let shard = shard_of(route, id).ok()?;
-        let mut state = self.0.state.lock();
-        if state.routes.is_empty() {
-            state.routes.insert(route.info.name.clone(), route.clone());
-        }
-        let write = Write { shard, before: None, after: Some(document), origin };
-        state.put((route.info.id, id.clone()), write);
-        state.has_all_claims = true;
-        Some(Inserted { id: id.clone(), version, shard, term: Term(0), index: LogIndex(0) })
-    }
-
     /// Writes different documents at one moment, so they can exchange unique values. Returns those
     /// that stay as they are. These keep their values, which may refuse further ones. With
     /// `all_or_none`, a refusal takes back all writes.
@@ -209,7 +177,7 @@ impl Transaction {
 }
 
 /// The values that a new document needs.
-fn gains_of_new<'r>(
+pub(super) fn gains_of_new<'r>(
     route: &'r Route,
     id: &DocumentId,
     document: &EncodedDocument,
@@ -221,7 +189,7 @@ fn gains_of_new<'r>(
 }
 
 /// Checks a document against the constraints. `owners` has the values that are taken, by claim.
-fn check(
+pub(super) fn check(
     route: &Route,
     (id, document): (&DocumentId, &EncodedDocument),
     gains: &[Gain<'_>],

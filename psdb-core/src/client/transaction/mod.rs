@@ -23,6 +23,7 @@ mod name;
 mod own_values;
 mod read;
 mod state;
+mod unread;
 mod write;
 
 use std::sync::Arc;

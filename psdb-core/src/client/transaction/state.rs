@@ -98,6 +98,8 @@ pub(super) struct State {
     known: BTreeMap<Key, Option<EncodedDocument>>,
     known_bytes: usize,
     pub(super) writes: BTreeMap<Key, Write>,
+    /// The commits of [`Transaction::insert_unread`](super::Transaction::insert_unread).
+    pub(super) unread: Vec<(ShardId, DatabaseId, Commit)>,
     written_bytes: usize,
     /// How many of the writes are claims. They do not count for the limits.
     claims: usize,

@@ -63,7 +63,8 @@ impl NewDocument {
         Ok(NewDocument { id, bytes: stored.bytes().clone(), has_metadata: true })
     }
 
-    fn commit(&self, id: &DocumentId, is_repeat: bool) -> Commit {
+    /// The commit that stores it. `is_repeat` if an earlier document of its call has this id.
+    pub(crate) fn commit(&self, id: &DocumentId, is_repeat: bool) -> Commit {
         let mut commit = Commit::of(if self.has_metadata {
             WriteOp::Restore { document: self.bytes.clone() }
         } else {

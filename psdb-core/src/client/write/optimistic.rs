@@ -93,19 +93,19 @@ impl Database {
         (documents, placed): (&[NewDocument], &'a [Placed]),
         used: &mut BTreeSet<u64>,
     ) -> Option<Group<'a>> {
-        let attempt = self.client().first_attempt().ok()?;
-        let transaction = attempt.transaction();
-        let (mut inserted, mut bytes) = (Vec::with_capacity(placed.len()), 0);
+        let (mut group, mut bytes) = (Vec::with_capacity(placed.len()), 0);
         for (position, id) in placed {
             let document = &documents[*position];
             if bytes > 0 && bytes + document.bytes.len() > CLAIMED_BYTES {
                 break;
             }
             bytes += document.bytes.len();
-            inserted.push(transaction.insert_unread(route, (id, document), used)?);
+            group.push((id, document));
         }
 
-        let placed = Some(&placed[..inserted.len()]).filter(|placed| !placed.is_empty())?;
+        let placed = Some(&placed[..group.len()]).filter(|placed| !placed.is_empty())?;
+        let attempt = self.client().first_attempt().ok()?;
+        let inserted = attempt.transaction().insert_unread(route, &group, used)?;
         let commit = self.router().env().spawn(async move {
             attempt.transaction().commit_noting(Bytes::new()).await.map(|()| inserted)
         });
