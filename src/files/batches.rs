@@ -204,7 +204,7 @@ impl DocumentBatches {
     /// The next batch, if it is complete and `is_wanted`.
     pub(crate) fn next_if_ready(
         &mut self,
-        is_wanted: impl Fn(&DocumentBatch) -> bool,
+        is_wanted: impl FnOnce(&DocumentBatch) -> bool,
     ) -> Option<DocumentBatch> {
         if self.received.is_none() {
             self.received = self.receiver.try_recv().ok();

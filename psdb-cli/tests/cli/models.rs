@@ -136,6 +136,26 @@ fn an_import_equals_its_single_writes_in_order() {
     }
 }
 
+/// Batches end after 10,000, 18,000 and 26,000 lines. One may begin before the last has ended.
+#[test]
+fn the_first_of_two_equal_values_wins_across_batches() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut shell, file) = (shell(&directory), directory.path().join("lines.ndjson"));
+    let line = |n: u32| format!("{{\"n\": {n}, \"seat\": {}}}\n", n - u32::from(n == 26_000));
+    std::fs::write(&file, (0..34_000).map(line).collect::<String>()).expect("writes");
+    // The second index has values only once a document has its metadata.
+    for (name, index) in [("plain", "seat"), ("versioned", "seat,_version")] {
+        shell.done(&format!("create {name} shards=1"));
+        shell.done(&format!("use {name}"));
+        shell.done(&format!("index create {index} unique"));
+        let answer = shell.ask(&format!("import '{}'", file.display()));
+        assert_eq!(answer["failures"][0]["line"], 26_001, "{name}");
+        assert_eq!(shell.done("count")["count"], 33_999);
+        let again = shell.ask(r#"insert {"seat": 33999}"#);
+        assert_eq!(again["error"]["reason"], "UNIQUE_VIOLATION", "{again}");
+    }
+}
+
 /// Runs one random transaction, which also changes the document `clock`.
 fn random_step(shell: &mut Conversation, random: &Env, model: &mut Documents, step: u64) {
     let seats: BTreeSet<u64> = model.values().filter_map(|it| it["seat"].as_u64()).collect();

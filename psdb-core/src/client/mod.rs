@@ -82,7 +82,9 @@ pub use write::many::{DeletedMany, UpdatedMany};
 pub use write::one::{ReturningNew, ReturningOld, WriteOne};
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use {read::find::Search, transaction::Attempt, typed::DocumentType};
+pub use {
+    read::find::Search, transaction::Attempt, typed::DocumentType, write::runs::UniqueValues,
+};
 
 // What the client's methods return, so that programs need no other module.
 pub use crate::protocol::{

@@ -7,6 +7,7 @@
 
 use super::ImportEvent;
 use super::report::ImportTally;
+use crate::client::UniqueValues;
 use crate::files::FileError;
 use crate::files::batches::DocumentBatch;
 use crate::files::bson::dump::{Collection, DumpIndex};
@@ -23,8 +24,8 @@ pub(super) struct ImportDatabases<'a> {
     of_collections: Vec<Option<Database>>,
     /// The indexes that become unique after the documents.
     later: Vec<(Database, DumpIndex)>,
-    /// The last answer of [`ImportDatabases::may_overlap`], with its database.
-    overlaps: Option<(String, bool)>,
+    /// The last answer of [`ImportDatabases::overlap`], with its database.
+    overlaps: Option<(String, Option<UniqueValues>)>,
 }
 
 impl<'a> ImportDatabases<'a> {
@@ -66,18 +67,23 @@ impl<'a> ImportDatabases<'a> {
         Ok(database.unwrap_or_else(|| self.client.database("")))
     }
 
-    /// Whether two batches may be stored in a database at the same time. Not with a unique index,
-    /// where the first of two equal values must win. Nor with several shards: these work in
+    /// The values that two batches must not share to be stored at the same time; `None` if they
+    /// never may. A change also gives up values, which are not known. Several shards work in
     /// parallel anyway, and when one fails, more documents would be stored beyond the point of
     /// resuming.
-    pub(super) async fn may_overlap(&mut self, database: &Database) -> bool {
+    pub(super) async fn overlap(
+        &mut self,
+        database: &Database,
+        changes_existing: bool,
+    ) -> Option<UniqueValues> {
         let name = database.name();
         if let Some((_, answer)) = self.overlaps.as_ref().filter(|(known, _)| known == name) {
-            return *answer;
+            return answer.clone();
         }
-        let answer = self.client.get_database(name).await.is_ok_and(|it| it.shards.len() == 1)
-            && database.constraints().await.is_ok_and(|it| it.unique.is_empty());
-        self.overlaps = Some((name.to_owned(), answer));
+        let is_one = self.client.get_database(name).await.is_ok_and(|it| it.shards.len() == 1);
+        let values = if is_one { database.unique_values().await.ok().flatten() } else { None };
+        let answer = values.filter(|values| values.are_none() || !changes_existing);
+        self.overlaps = Some((name.to_owned(), answer.clone()));
         answer
     }
 

@@ -35,7 +35,7 @@ use databases::ImportDatabases;
 use fields::FieldSurvey;
 use report::{ImportTally, OnEvent};
 use stop::StopSignal;
-use store::Storing;
+use store::{Storing, changes_existing};
 
 /// How long an import that is stopped waits for the batch that is being stored.
 const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -224,17 +224,24 @@ async fn store_all(
                 std::mem::replace(&mut ended, Ok(()))?;
                 let Some(mut batch) = stop.or(reader.next(report)).await? else { return Ok(()) };
                 let database = stop.or(databases.of(&mut batch, report)).await?;
-                Storing::begin(database, batch, options, report)
+                Storing::begin(database, (batch, None), options, report)
             }
         };
 
         let goes_on = ended.is_ok() && !stop.has_come() && !options.stop_on_error;
-        if goes_on
-            && current.is_large()
-            && stop.or_after(LAST_BATCH_TIMEOUT, databases.may_overlap(&current.database)).await?
-            && let Some(batch) = reader.batches.next_if_ready(|it| current.is_apart_from(it))
-        {
-            ahead = Some(Storing::begin(current.database.clone(), batch, options, report));
+        if goes_on && current.is_large() {
+            let overlap =
+                databases.overlap(&current.database, changes_existing(options.on_conflict));
+            if let Some(values) = stop.or_after(LAST_BATCH_TIMEOUT, overlap).await? {
+                let mut keys = None;
+                let is_apart = |next: &DocumentBatch| {
+                    keys = current.keys_if_apart(next, &values);
+                    keys.is_some()
+                };
+                let next = reader.batches.next_if_ready(is_apart);
+                let database = current.database.clone();
+                ahead = next.map(|batch| Storing::begin(database, (batch, keys), options, report));
+            }
         }
 
         let results = match stop.or_after(LAST_BATCH_TIMEOUT, current.results(&mut ahead)).await {

@@ -2,13 +2,14 @@
 
 use std::collections::HashSet;
 use std::future::poll_fn;
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::pin::Pin;
 
 use futures_util::future::{BoxFuture, MaybeDone, join_all, maybe_done};
 
 use super::report::{ImportTally, concerns_one_document};
 use super::{ImportOptions, OnConflict};
+use crate::client::UniqueValues;
 use crate::codec::EncodedDocument;
 use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
 use crate::files::document::ImportedDocument;
@@ -30,21 +31,35 @@ pub(super) enum StoreOutcome {
 /// The change of a stored document, with its id, its fields and the place for its result.
 type Change<'a> = (&'a DocumentId, &'a EncodedDocument, &'a mut Result<StoreOutcome>);
 
+/// The hashes of the ids that the source has given, and of the unique values of a batch.
+pub(super) struct Keys(HashSet<u64>);
+
 /// A batch that is being stored.
 pub(super) struct Storing {
     pub(super) database: Database,
     /// The batch without its documents.
     pub(super) batch: DocumentBatch,
-    /// The hashes of the ids that the source has given.
-    ids: HashSet<u64>,
-    hasher: RandomState,
+    /// Its documents, until another batch is compared with it.
+    documents: Vec<ImportedDocument>,
+    keys: Option<Keys>,
     results: MaybeDone<BoxFuture<'static, Vec<Result<StoreOutcome>>>>,
+}
+
+impl Keys {
+    fn of(documents: &[ImportedDocument], values: &UniqueValues) -> Keys {
+        let hash = |key: &DocumentId| BuildHasherDefault::<DefaultHasher>::new().hash_one(key);
+        let mut keys = HashSet::new();
+        for (id, fields) in documents {
+            keys.extend(id.iter().map(hash).chain(values.of(fields).map(|value| hash(&value))));
+        }
+        Keys(keys)
+    }
 }
 
 impl Storing {
     pub(super) fn begin(
         database: Database,
-        mut batch: DocumentBatch,
+        (mut batch, keys): (DocumentBatch, Option<Keys>),
         options: &ImportOptions,
         report: &mut ImportTally<'_>,
     ) -> Storing {
@@ -54,18 +69,16 @@ impl Storing {
         let mut documents = std::mem::take(&mut batch.documents);
         report.begin_batch(documents.len());
 
+        // The copies share their bytes with the documents.
+        let copies = if keys.is_none() { documents.clone() } else { Vec::new() };
         // Ids are generated here, so that they have the order of the source.
-        let (mut ids, hasher) = (HashSet::new(), RandomState::new());
         for (id, _) in &mut documents {
-            match id {
-                Some(id) => ids.extend([hasher.hash_one(id.as_str())]),
-                None => *id = Some(database.generate_id()),
-            }
+            id.get_or_insert_with(|| database.generate_id());
         }
         let (target, on_conflict) = (database.clone(), options.on_conflict);
         let results: BoxFuture<'_, _> =
             Box::pin(async move { store(&target, documents, on_conflict).await });
-        Storing { database, batch, ids, hasher, results: maybe_done(results) }
+        Storing { database, batch, documents: copies, keys, results: maybe_done(results) }
     }
 
     /// Whether it takes long enough that another batch should be sent meanwhile.
@@ -73,11 +86,16 @@ impl Storing {
         self.batch.numbers.len() > BATCH_DOCUMENTS
     }
 
-    /// Whether `next` is for the same database, and has none of the same ids.
-    pub(super) fn is_apart_from(&self, next: &DocumentBatch) -> bool {
-        let mut ids = next.documents.iter().filter_map(|(id, _)| id.as_ref());
-        next.collection == self.batch.collection
-            && !ids.any(|id| self.ids.contains(&self.hasher.hash_one(id.as_str())))
+    /// The keys of `next`, if it is for the same database and shares no key with this batch.
+    pub(super) fn keys_if_apart(
+        &mut self,
+        next: &DocumentBatch,
+        values: &UniqueValues,
+    ) -> Option<Keys> {
+        let documents = std::mem::take(&mut self.documents);
+        let Keys(own) = self.keys.get_or_insert_with(|| Keys::of(&documents, values));
+        let keys = Keys::of(&next.documents, values);
+        (next.collection == self.batch.collection && own.is_disjoint(&keys.0)).then_some(keys)
     }
 
     /// Waits for the result of each document. The batch `ahead` goes on meanwhile.
@@ -132,7 +150,7 @@ async fn store(
     results
 }
 
-fn changes_existing(on_conflict: OnConflict) -> bool {
+pub(super) fn changes_existing(on_conflict: OnConflict) -> bool {
     matches!(on_conflict, OnConflict::Replace | OnConflict::Merge)
 }
 

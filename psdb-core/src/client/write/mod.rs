@@ -26,4 +26,4 @@ pub(super) mod one;
 mod optimistic;
 pub(super) mod patch;
 mod reinsert;
-mod runs;
+pub(super) mod runs;

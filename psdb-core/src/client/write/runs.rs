@@ -7,6 +7,7 @@
 //! their writes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 
@@ -19,7 +20,41 @@ use crate::types::{DocumentId, Result};
 /// How many stored documents are read at the same time.
 const READS_AT_ONCE: usize = 64;
 
+/// Says which unique values a new document takes.
+#[derive(Clone)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub struct UniqueValues(Arc<[UniqueKey]>);
+
+impl UniqueValues {
+    /// Whether the database has no unique index.
+    pub fn are_none(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A name for each value. Equal values of one index have the same.
+    pub fn of<'a>(&'a self, fields: &'a EncodedDocument) -> impl Iterator<Item = DocumentId> + 'a {
+        self.0.iter().filter_map(|index| index.claim_of(fields))
+    }
+}
+
 impl Database {
+    /// The unique values of new documents; `None` if they may depend on their metadata.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::get`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    #[inline(never)]
+    pub fn unique_values(&self) -> BoxFuture<'_, Result<Option<UniqueValues>>> {
+        Box::pin(async move {
+            let router = self.router();
+            router.forget(self.name());
+            let unique = &router.route(self.name(), router.deadline(self.timeout())).await?.unique;
+            let are_known = !unique.iter().any(UniqueKey::may_read_metadata);
+            Ok(are_known.then(|| UniqueValues(unique.clone())))
+        })
+    }
+
     /// Cuts documents that will be inserted, or will replace or update stored ones, into runs.
     /// Returns their lengths. Without a unique index there is one run.
     ///
