@@ -50,7 +50,9 @@ pub fn path(text: &str) -> Result<FieldPath> {
         let hint = Some("store the result in a field, and create the index on that");
         return Err(invalid(format!("the lambda of an index cannot use {word}"), column, hint));
     }
-    Ok(program.field().map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
+    // Earlier releases did not know a path with `or {}`. The same text must make the same index.
+    let field = program.field().filter(|_| !program.text().contains(" or {})"));
+    Ok(field.map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
 }
 
 /// Checks the name of a field that is meant as a lambda. One that no index may have is refused, and

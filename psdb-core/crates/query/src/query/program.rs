@@ -137,7 +137,7 @@ impl Compiled {
         let shortcut = Shortcut::of(&code);
         Arc::new(Compiled {
             fields: shortcut::fields_read(shortcut.as_ref(), &code),
-            path: shortcut::path(&code),
+            path: shortcut::only_path(&code),
             code,
             tree,
             is_open,
@@ -313,7 +313,12 @@ impl Program {
         let known = filter.and_then(|filter| filter.condition_with(indexed.as_deref()));
         let by_lambda = indexed.and_then(|indexed| indexed.field(self.with_constants().code()));
         let field = by_lambda.as_ref().or(self.field());
-        let orders: Arc<[IndexOrder]> = IndexOrder::all(field, known.as_deref(), indexes).into();
+        let mut orders = IndexOrder::all(field, known.as_deref(), indexes);
+        if orders.is_empty() {
+            let field = Field::of_time(self.code());
+            orders.extend(IndexOrder::of_times(field.as_ref(), known.as_deref(), indexes));
+        }
+        let orders: Arc<[IndexOrder]> = orders.into();
         let filter = filter.map(|filter| Arc::downgrade(&filter.0));
         *cached = Some((indexes.clone(), filter, orders.clone()));
         orders

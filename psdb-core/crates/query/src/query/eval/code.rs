@@ -228,6 +228,17 @@ impl Code {
         )
     }
 
+    /// `x` for `x or {}`, which has the same fields. Any other code is itself.
+    pub(crate) fn without_empty_default(&self) -> &Code {
+        match self {
+            Code::Or(operands) => match &**operands {
+                [value, Code::Dict(entries)] if entries.is_empty() => value,
+                _ => self,
+            },
+            _ => self,
+        }
+    }
+
     /// The text in `datetime.fromisoformat("...")`.
     pub(crate) fn time_text(&self) -> Option<&str> {
         let Code::Call(call) = self else { return None };

@@ -6,6 +6,9 @@
 //! float) the evaluation decides. It knows which comparisons raise an exception and which values
 //! are equal.
 //!
+//! `datetime.fromisoformat(d["at"]) > time` has one too, if it stands among few tests. Among many, a
+//! rule would then pass a limit of steps at which an earlier release stops.
+//!
 //! Invariant: a shortcut returns what the evaluation would return.
 //!
 //! Predicates with attributes, chained comparisons, `or`, `in` or arithmetic have no shortcut,
@@ -14,12 +17,17 @@
 use std::cmp::Ordering;
 
 use super::code::{Code, Element, FieldName, Key};
+use super::datetime::DateTime;
 use super::object::Method;
 use crate::codec::document::are_equal;
 use crate::codec::{ObjectRef, ValueRef};
+use crate::query::plan::instants::{constant_time, time_read_by, valid};
 use crate::query::syntax::ast::Comparator;
 use crate::sorted::Sort as _;
 use crate::types::Value;
+
+/// The most tests of a shortcut that compares times.
+const TESTS_WITH_TIMES: usize = 16;
 
 /// A conjunction of comparisons.
 #[derive(Debug)]
@@ -44,16 +52,19 @@ enum Relation {
 enum Operand {
     Constant(Value),
     Parameter(usize),
+    /// The field is read as a time.
+    Time(DateTime),
 }
 
 impl Shortcut {
     /// The shortcut for `code`, or `None` if `code` has another shape.
     pub(crate) fn of(code: &Code) -> Option<Shortcut> {
-        let tests = match code {
+        let tests: Option<Box<[Test]>> = match code {
             Code::And(operands) => operands.iter().map(Test::of).collect::<Option<_>>(),
             single => Test::of(single).map(|test| Box::from([test])),
         };
-        tests.map(Shortcut)
+        let is_time = |test: &Test| matches!(test.operand, Operand::Time(_));
+        tests.filter(|it| it.len() <= TESTS_WITH_TIMES || !it.iter().any(is_time)).map(Shortcut)
     }
 
     /// The number of comparisons, which is the most that one document needs.
@@ -94,6 +105,11 @@ impl Test {
             _ => return None,
         };
 
+        if let (Some((text, false)), Some((time, false))) =
+            (time_read_by(field), constant_time(operand))
+        {
+            return Some(Test { path: path(text)?, relation, operand: Operand::Time(time) });
+        }
         let operand = match operand {
             Code::Str(text) => Operand::Constant(Value::from(&**text)),
             Code::Int(value) => Operand::Constant(Value::Int(*value)),
@@ -111,6 +127,9 @@ impl Test {
         let operand = match &self.operand {
             Operand::Constant(value) => value,
             Operand::Parameter(slot) => &values[*slot],
+            Operand::Time(other) => {
+                return self.holds_for_time(object.get_near(&last.name, &last.place)?, other);
+            }
         };
 
         // Texts in UTF-8 compare as their bytes do.
@@ -135,6 +154,16 @@ impl Test {
         };
         comparator.holds(order)
     }
+
+    #[inline(never)]
+    fn holds_for_time(&self, field: ValueRef<'_>, other: &DateTime) -> Option<bool> {
+        let (ValueRef::Str(text), Relation::Compares(comparator)) = (field, self.relation) else {
+            return None;
+        };
+        let time =
+            valid(DateTime::parse(text)).filter(|it| it.has_offset() == other.has_offset())?;
+        comparator.holds(time.moment().cmp(&other.moment()))
+    }
 }
 
 /// The object at a path of field names. `None` if there is no object.
@@ -158,7 +187,16 @@ pub(crate) fn value_at<'d>(document: ObjectRef<'d>, path: &[FieldName]) -> Optio
 
 /// The path of field names that `code` reads, such as `a`, `b` for `d["a"]["b"]`. Returns `None` if
 /// `code` is anything but a field, or if a name is not constant.
-pub(crate) fn path(code: &Code) -> Option<Box<[FieldName]>> {
+fn path(code: &Code) -> Option<Box<[FieldName]>> {
+    path_through(code, |parent| parent)
+}
+
+/// As [`path`] for a whole lambda, whose path may also lead through `or {}`.
+pub(crate) fn only_path(code: &Code) -> Option<Box<[FieldName]>> {
+    path_through(code, Code::without_empty_default)
+}
+
+fn path_through(code: &Code, parent: fn(&Code) -> &Code) -> Option<Box<[FieldName]>> {
     let mut names = Vec::new();
     let mut code = code;
     loop {
@@ -173,7 +211,7 @@ pub(crate) fn path(code: &Code) -> Option<Box<[FieldName]>> {
             _ => return None,
         };
         names.push(name.clone());
-        code = target;
+        code = parent(target);
     }
     names.reverse();
     Some(names.into())
@@ -184,7 +222,7 @@ pub(crate) fn fields_read(shortcut: Option<&Shortcut>, code: &Code) -> Box<[Fiel
     let first = |path: &[FieldName]| path.first().cloned();
     let mut names: Vec<FieldName> = match shortcut {
         Some(shortcut) => shortcut.0.iter().filter_map(|test| first(&test.path)).collect(),
-        None => path(code).and_then(|path| first(&path)).into_iter().collect(),
+        None => only_path(code).and_then(|path| first(&path)).into_iter().collect(),
     };
     names.sort_small_by(|a, b| a.name.cmp(&b.name));
     names.dedup();
@@ -208,6 +246,7 @@ mod tests {
             ("d['a']['b'] >= 1 and d.get('c') != 0.5", true),
             ("d['a'].endswith('x') and d['b'].startswith('y')", true),
             ("d['a'].endswith('x', 1)", false),
+            ("datetime.fromisoformat(d['a']) < datetime(2024, 1, 1)", true),
             ("d.a < 3", false),
             ("1 < d['a'] < 3", false),
             ("d['a'] == d['b']", false),

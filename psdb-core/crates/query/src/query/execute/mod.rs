@@ -13,4 +13,5 @@ pub(super) mod prefetch;
 pub(super) mod resume;
 pub(super) mod selection;
 mod spilled;
+mod time_order_scan;
 pub(super) mod top_k;

@@ -77,7 +77,10 @@ pub fn candidates<'a, S: Source>(
         Among::After(after) => after.as_ref(),
     };
 
-    let chosen = choose(source, PlanRequest { filter: Some(filter), ..PlanRequest::default() })?;
+    let chosen = choose(
+        source,
+        PlanRequest { filter: Some(filter), meter: Some(meter), ..PlanRequest::default() },
+    )?;
     let Plan::Find(access) = &chosen.plan else { return Ok(source.documents(after)) };
 
     let mut stream = IdStream::new(source, access, chosen.known_ids, after, meter)?;

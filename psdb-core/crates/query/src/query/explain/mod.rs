@@ -52,7 +52,7 @@ impl<'q> Asked<'q> {
     /// The query as the planner needs it.
     pub(super) fn plan_request(&self) -> PlanRequest<'q> {
         let Asked { filter, order, limit, strict, .. } = *self;
-        PlanRequest { filter, order, limit, strict, count_only: false }
+        PlanRequest { filter, order, limit, strict, count_only: false, meter: None }
     }
 }
 

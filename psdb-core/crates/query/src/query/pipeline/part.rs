@@ -207,7 +207,12 @@ impl ShardPart {
         }
 
         let filter = segment.filter().map(Call::program);
-        let request = PlanRequest { filter, strict: segment.strict, ..PlanRequest::default() };
+        let request = PlanRequest {
+            filter,
+            strict: segment.strict,
+            meter: Some(meter),
+            ..PlanRequest::default()
+        };
         let first = filter.or(segment.first_after_filter().map(Call::program));
         let push = |job: &mut Job, document: ObjectRef<'_>, meter: &Meter| {
             let is_hidden = !hidden.is_empty()

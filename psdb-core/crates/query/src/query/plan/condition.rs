@@ -24,10 +24,11 @@
 
 use std::sync::Arc;
 
-use super::field::{Field, Indexed, Missing};
+use super::elements;
+use super::field::{Field, Fields, Indexed, Missing};
+use super::instants::{Instants, constant_time, time_read_by};
 use super::spans::Spans;
 use crate::query::eval::code::{Code, Container, Element};
-use crate::query::eval::datetime::DateTime;
 use crate::query::eval::datetime::time::Time;
 use crate::query::eval::object::repr::quoted;
 use crate::query::eval::object::{Method, float};
@@ -116,43 +117,49 @@ pub(crate) fn of(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
 impl Shape {
     /// The shape of `code`, also with conditions on the lambdas of indexes.
     pub(crate) fn of(code: &Code, indexed: &Indexed) -> Shape {
-        let by_parts = Shape::of_parts(code, indexed);
-        let Some(field) = indexed.field(code) else {
+        Shape::of_fields(code, Some(indexed), &|code| indexed.field(code))
+    }
+
+    /// The shape of `code` with these `fields`. It looks into `any` and `all` only with `indexed`.
+    pub(super) fn of_fields(code: &Code, indexed: Option<&Indexed>, fields: Fields<'_>) -> Shape {
+        let by_parts = Shape::of_parts(code, indexed, fields);
+        let Some(field) = fields(code) else {
             return by_parts.unwrap_or(Shape::Known(None));
         };
 
         // An index on the whole expression must not hide the indexes on its parts.
         let text = format!("{} is true", field.path);
-        let whole = field.condition(Spans::truthy(), text.into(), true).into();
+        let whole = Shape::Known(field.condition(Spans::truthy(), text.into(), true));
         let by_parts = by_parts.filter(|parts| parts.with(&[]).is_some());
         Shape::All(by_parts.into_iter().chain([whole]).collect())
     }
 
     /// What the operator of `code` requires of its operands.
-    fn of_parts(code: &Code, indexed: &Indexed) -> Option<Shape> {
-        let of = |code| Shape::of(code, indexed);
+    fn of_parts(code: &Code, indexed: Option<&Indexed>, fields: Fields<'_>) -> Option<Shape> {
+        let of = |code| Shape::of_fields(code, indexed, fields);
         match code {
+            Code::Call(_) => elements::shape_of(code, indexed?, fields),
             Code::And(operands) => Some(Shape::All(operands.iter().map(of).collect())),
             Code::Or(operands) => Some(Shape::Any(operands.iter().map(of).collect())),
             Code::Compare(first, rest) => {
                 let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, right)| right));
                 let pairs = lefts.zip(rest.iter()).map(|(left, (comparator, right))| {
-                    comparison(left, *comparator, right, indexed).unwrap_or(Shape::Known(None))
+                    comparison(left, *comparator, right, fields).unwrap_or(Shape::Known(None))
                 });
                 Some(Shape::All(pairs.collect()))
             }
             Code::Among { value, constants, container, negated: false } => {
-                let field = indexed.field(value)?;
+                let field = fields(value)?;
                 let constants = constants.values();
                 let values = constants.iter().map(constant).collect::<Option<Vec<Value>>>()?;
 
                 let text = format!("{} in ({})", field.path, listed(constants));
                 // Searching in a set or a dict raises if the value cannot be hashed.
                 let never_raises = *container == Container::Sequence;
-                Some(field.condition(Spans::values(&values), text.into(), never_raises).into())
+                Some(field.condition(Spans::values(&values), text.into(), never_raises)?.into())
             }
             Code::MethodCall(call) if call.method == Some(Method::StartsWith) => {
-                let field = indexed.field(&call.receiver)?;
+                let field = fields(&call.receiver)?;
                 let [Element { spread: false, code }] = &*call.arguments.by_position else {
                     return None;
                 };
@@ -163,15 +170,15 @@ impl Shape {
                 let text = format!("{} starts with {}", field.path, python_text(code));
                 match code {
                     Code::Tuple(items) => {
-                        Some(field.condition(prefixes(items)?, text.into(), false).into())
+                        Some(field.condition(prefixes(items)?, text.into(), false)?.into())
                     }
                     _ => Shape::tested(field, Test::StartsWith, code, text),
                 }
             }
             Code::Unary(Unary::Not, operand) => {
-                let field = indexed.field(operand)?;
+                let field = fields(operand)?;
                 let text = format!("not {}", field.path);
-                Some(field.condition(Spans::falsy(), text.into(), true).into())
+                Some(field.condition(Spans::falsy(), text.into(), true)?.into())
             }
             _ => None,
         }
@@ -281,7 +288,12 @@ impl FieldCondition {
 
 impl Field {
     /// The condition that this field passes a test with `value`, if an index can find it.
-    fn tested(self, test: Test, value: &Value, text: Arc<str>) -> Option<FieldCondition> {
+    pub(super) fn tested(
+        self,
+        test: Test,
+        value: &Value,
+        text: Arc<str>,
+    ) -> Option<FieldCondition> {
         let (values, never_raises) = match (test, value) {
             // 1 and 1.0 equal `True`, but they are not `True`.
             (Test::Compares(Comparator::Is), _) if *value != Value::Null => {
@@ -298,11 +310,22 @@ impl Field {
             }
             (Test::Holds, _) => (Spans::holding(value), false),
         };
-        Some(self.condition(values, text, never_raises))
+        self.condition(values, text, never_raises)
     }
 
     /// The condition that the value of this field is in `values`.
-    fn condition(self, values: Spans, text: Arc<str>, never_raises: bool) -> FieldCondition {
+    pub(super) fn condition(
+        self,
+        values: Spans,
+        text: Arc<str>,
+        never_raises: bool,
+    ) -> Option<FieldCondition> {
+        if self.is_element {
+            // An index does not have the elements of elements.
+            let values = Some(values).filter(|values| !values.has_elements())?.of_an_element();
+            let text = format!("an element of {text}").into();
+            return Field { is_element: false, ..self }.condition(values, text, false);
+        }
         let certain_if_missing = match &self.missing {
             Missing::Raises => None,
             Missing::Unknown => Some(false),
@@ -321,7 +344,7 @@ impl Field {
 
         let path = self.path;
         let missing = self.missing;
-        FieldCondition { path, values, text, never_raises, missing }
+        Some(FieldCondition { path, values, text, never_raises, missing })
     }
 }
 
@@ -330,16 +353,20 @@ fn comparison(
     left: &Code,
     comparator: Comparator,
     right: &Code,
-    indexed: &Indexed,
+    fields: Fields<'_>,
 ) -> Option<Shape> {
     if comparator == Comparator::In {
-        return membership(left, right, indexed);
+        return membership(left, right, fields);
     }
 
     // Find out which side is the field.
-    let (field, comparator, other) = match (indexed.field(left), indexed.field(right)) {
+    let (field, comparator, other) = match (fields(left), fields(right)) {
         (Some(field), None) => (field, comparator, right),
         (None, Some(field)) => (field, comparator.mirrored(), left),
+        (None, None) => {
+            let mirrored = || time_comparison(right, comparator.mirrored(), left, fields);
+            return time_comparison(left, comparator, right, fields).or_else(mirrored);
+        }
         _ => return None,
     };
 
@@ -353,14 +380,27 @@ fn comparison(
     }
 }
 
+/// The condition of `datetime.fromisoformat(field) comparator time`.
+fn time_comparison(
+    read: &Code,
+    comparator: Comparator,
+    time: &Code,
+    fields: Fields<'_>,
+) -> Option<Shape> {
+    let field = fields(time_read_by(read)?.0)?;
+    let wanted = Instants::compared(comparator, constant_time(time)?.0.moment())?;
+    let text = format!("{} as a time {} {}", field.path, comparator.symbol(), python_text(time));
+    Some(field.condition(wanted.spans(), text.into(), false)?.into())
+}
+
 /// The condition of `left in right`.
-fn membership(left: &Code, right: &Code, indexed: &Indexed) -> Option<Shape> {
+fn membership(left: &Code, right: &Code, fields: Fields<'_>) -> Option<Shape> {
     if let (Code::Str(name), Code::Document) = (left, right) {
-        let field = Field::presence(name);
+        let field = Field::required(FieldPath::of([&**name]));
         let text = format!("{} is there", field.path);
-        return Some(field.condition(Spans::present(), text.into(), true).into());
+        return Some(field.condition(Spans::present(), text.into(), true)?.into());
     }
-    let field = indexed.field(right)?;
+    let field = fields(right)?;
     let text = format!("{} in {}", python_text(left), field.path);
     Shape::tested(field, Test::Holds, left, text)
 }
@@ -405,17 +445,8 @@ fn has_key(value: &Value) -> bool {
 
 /// What the index of a lambda has for a constant time or date.
 fn time_key(code: &Code) -> Option<String> {
-    match code {
-        Code::Time(time) => match &**time {
-            Time::DateTime(time) => Some(time.key()),
-            Time::Date(_) => Some(time.text()),
-            Time::Delta(_) | Time::Zone(_) => None,
-        },
-        _ => {
-            let time = DateTime::parse(code.time_text()?)?;
-            time.out_of_range().is_none().then(|| time.key())
-        }
-    }
+    let (time, is_date) = constant_time(code)?;
+    Some(if is_date { Time::Date(time).text() } else { time.key() })
 }
 
 /// The most constants of a condition that its text lists.

@@ -5,6 +5,7 @@
 //! d["addr"]["city"]   d.addr.city           addr.city; raises if anything is missing
 //! d["addr"].get("city")                     addr.city; None if city is missing
 //! d.get("addr", {}).get("city", "?")        addr.city; "?" if anything is missing
+//! (d.get("addr") or {}).get("city")         addr.city; None also if addr is null
 //! ```
 //! An expression counts as a field too if an index has the same lambda ([`Indexed`]).
 //!
@@ -14,8 +15,10 @@
 
 use super::access_paths::usable;
 use super::condition::constant;
+use super::instants::time_read_by;
 use crate::query::eval::code::{Code, Get, Key};
 use crate::query::eval::object::{Method, Type};
+use crate::query::syntax::ast::Comparator;
 use crate::query::{Program, SourceIndex};
 use crate::types::{FieldPath, Value};
 
@@ -35,7 +38,12 @@ pub(crate) enum Missing {
 pub(crate) struct Field {
     pub(crate) path: FieldPath,
     pub(crate) missing: Missing,
+    /// Whether it stands for any one element of the field.
+    pub(crate) is_element: bool,
 }
+
+/// Says which expressions are fields.
+pub(crate) type Fields<'f> = &'f dyn Fn(&Code) -> Option<Field>;
 
 /// The lambdas of indexes.
 #[derive(Debug, Default)]
@@ -56,31 +64,55 @@ impl Indexed {
 
     /// The field that `code` reads, or the lambda that has the same code.
     pub(crate) fn field(&self, code: &Code) -> Option<Field> {
-        Field::of(code).or_else(|| {
-            let same = self.0.iter().find(|program| program.code() == code)?;
-            Some(Field { path: FieldPath::of_lambda(same.text()), missing: Missing::Raises })
-        })
+        self.find(&|lambda| lambda == code).or_else(|| Field::of(code))
+    }
+
+    /// The first lambda whose code fits.
+    pub(super) fn find(&self, fits: &dyn Fn(&Code) -> bool) -> Option<Field> {
+        let found = self.0.iter().find(|program| fits(program.code()))?;
+        Some(Field::required(FieldPath::of_lambda(found.text())))
     }
 }
 
 impl Field {
     /// The field that `code` reads, if `code` does nothing else.
     pub(crate) fn of(code: &Code) -> Option<Field> {
-        let mut names = Vec::new();
-        let missing = read_path(code, &mut names)?;
-        let path = FieldPath::of(names);
-        Some(Field { path, missing })
+        Field::inside(code, &|code| matches!(code, Code::Document))
     }
 
-    /// The field `name` in a test whether it exists.
-    pub(crate) fn presence(name: &str) -> Field {
-        Field { path: FieldPath::of([name]), missing: Missing::Raises }
+    /// As [`Field::of`], with a path that begins at another value than the document.
+    pub(super) fn inside(code: &Code, is_root: &dyn Fn(&Code) -> bool) -> Option<Field> {
+        let mut names = Vec::new();
+        let missing = read_path(code, is_root, &mut names)?;
+        Some(Field { path: FieldPath::of(names), missing, is_element: false })
+    }
+
+    /// The field whose text `code` reads as a time, or as null if it is null.
+    pub(crate) fn of_time(code: &Code) -> Option<Field> {
+        let read = |code| time_read_by(code).filter(|(_, is_date)| !is_date).map(|it| it.0);
+        let Code::Conditional(parts) = code else {
+            let field = Field::of(read(code)?)?;
+            let is_time = !matches!(field.missing, Missing::Raises | Missing::Reads(Value::Null));
+            return (!is_time).then(|| Field::required(field.path));
+        };
+        let [Code::Compare(tested, rest), Code::None, time] = &**parts else { return None };
+        let is_null_test = **rest == [(Comparator::Is, Code::None)] && read(time) == Some(tested);
+        Field::of(tested).filter(|_| is_null_test)
+    }
+
+    /// A field that has to exist.
+    pub(crate) fn required(path: FieldPath) -> Field {
+        Field { path, missing: Missing::Raises, is_element: false }
     }
 }
 
 /// Adds the names of the path that `code` reads. Returns the result for a missing field, or `None`
 /// if `code` does something else.
-fn read_path<'c>(code: &'c Code, names: &mut Vec<&'c str>) -> Option<Missing> {
+fn read_path<'c>(
+    code: &'c Code,
+    is_root: &dyn Fn(&Code) -> bool,
+    names: &mut Vec<&'c str>,
+) -> Option<Missing> {
     let (target, name, missing) = match code {
         Code::Field(target, field) => (&**target, &*field.name, Missing::Raises),
         Code::Attribute(target, name) => {
@@ -106,10 +138,10 @@ fn read_path<'c>(code: &'c Code, names: &mut Vec<&'c str>) -> Option<Missing> {
         _ => return None,
     };
 
-    if !matches!(target, Code::Document) {
+    if !is_root(target) {
         // If the first part is missing, reading the second part from the default must raise, or
         // have the same result as a missing field.
-        match read_path(target, names)? {
+        match read_path(target.without_empty_default(), is_root, names)? {
             Missing::Unknown => return None,
             Missing::Raises | Missing::Reads(_) => {}
         }

@@ -29,6 +29,8 @@ pub(crate) struct IndexOrder {
     pub(crate) fixed: usize,
     /// Whether the ranges use every known condition.
     pub(crate) is_complete: bool,
+    /// Whether the index has texts, and the order is that of their times.
+    pub(crate) is_of_times: bool,
 }
 
 impl IndexOrder {
@@ -56,6 +58,17 @@ impl IndexOrder {
 
         let order = |index| IndexOrder::of(index, (path, lowest), &constraints, conditions.len());
         usable(indexes).filter_map(order).collect()
+    }
+
+    /// As [`IndexOrder::all`], for a key that reads a field as a time.
+    pub(crate) fn of_times(
+        key: Option<&Field>,
+        known: Option<&KnownCondition>,
+        indexes: &[SourceIndex],
+    ) -> impl Iterator<Item = IndexOrder> {
+        // A time whose text was cut could be anywhere in the order.
+        let all = IndexOrder::all(key, known, indexes).into_iter();
+        all.filter(|order| !order.ranges.cut).map(|order| IndexOrder { is_of_times: true, ..order })
     }
 
     /// The plan that reads these ranges. If they have every document that has the field, the plan
@@ -106,6 +119,6 @@ impl IndexOrder {
 
         let ranges = Arc::new(IndexRanges::new(index, &fields));
         let is_complete = ranges.conditions.len() == conditions;
-        Some(IndexOrder { ranges, fixed, is_complete })
+        Some(IndexOrder { ranges, fixed, is_complete, is_of_times: false })
     }
 }

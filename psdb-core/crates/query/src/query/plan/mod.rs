@@ -4,8 +4,10 @@
 
 pub(super) mod access_paths;
 pub(super) mod condition;
+mod elements;
 pub(super) mod field;
 pub(super) mod index_order;
+pub(super) mod instants;
 pub(super) mod planner;
 pub(super) mod ranges;
 pub(super) mod spans;

@@ -24,12 +24,13 @@ use std::sync::Arc;
 use super::access_paths::{AccessPaths, IndexPath};
 use super::condition::{Condition, KnownCondition};
 use super::index_order::IndexOrder;
+use super::instants::tightened;
 use super::ranges::IndexRanges;
 use super::{Access, ChosenPlan, Plan};
-use crate::query::Program;
 use crate::query::execute::index_scan::sort_ids;
 use crate::query::execute::top_k::RESULT_BYTES;
 use crate::query::source::{Estimate, Source, SourceIndex};
+use crate::query::{Meter, Program};
 use crate::sorted::Sort as _;
 use crate::types::{DocumentId, FieldPath, IndexName, Result, validate_field_path};
 
@@ -54,6 +55,8 @@ pub(crate) struct PlanRequest<'q> {
     pub(crate) strict: bool,
     /// Whether only the number of documents is needed.
     pub(crate) count_only: bool,
+    /// Is charged for the keys that the planner reads.
+    pub(crate) meter: Option<&'q Meter>,
 }
 
 /// The numbers on which the planner bases its estimates.
@@ -68,6 +71,11 @@ pub(crate) trait Statistics {
 
     /// How many entries an index has from the first of `bounds`, included, to the second, excluded.
     fn entries(&self, index: &IndexName, bounds: (&[u8], &[u8])) -> Result<Estimate>;
+
+    /// See [`tightened`].
+    fn tightened(&self, ranges: &IndexRanges, _meter: &Meter) -> Result<IndexRanges> {
+        Ok(ranges.clone())
+    }
 }
 
 impl<S: Source> Statistics for S {
@@ -81,6 +89,10 @@ impl<S: Source> Statistics for S {
 
     fn entries(&self, index: &IndexName, bounds: (&[u8], &[u8])) -> Result<Estimate> {
         self.estimate_entries(index, bounds)
+    }
+
+    fn tightened(&self, ranges: &IndexRanges, meter: &Meter) -> Result<IndexRanges> {
+        tightened(self, ranges, meter)
     }
 }
 
@@ -110,7 +122,8 @@ pub(crate) fn in_order_of_index<S: Source>(
     };
     let indexes = source.indexes();
     let orders = key.orders(request.filter, &indexes);
-    let shortest = Planner { statistics: source }.shortest(&orders, None)?;
+    let shortest = Planner { statistics: source, meter: None }.shortest(&orders, None)?;
+    let shortest = shortest.filter(|(order, _)| !order.is_of_times);
     Ok(shortest.map(|(order, _)| order.whole_plan(&indexes, descending)))
 }
 
@@ -179,7 +192,7 @@ pub(crate) fn plan(
     indexes: &Arc<[SourceIndex]>,
     statistics: &impl Statistics,
 ) -> Result<ChosenPlan> {
-    let planner = Planner { statistics };
+    let planner = Planner { statistics, meter: request.meter };
     let all = statistics.documents();
 
     let scan = |documents, by_choice| {
@@ -254,7 +267,9 @@ pub(crate) fn plan(
         && is_too_large(statistics, results)
     {
         let orders = key.orders(request.filter, indexes);
-        if let Some((order, documents)) = planner.shortest(&orders, None)? {
+        if let Some((order, documents)) = planner.shortest(&orders, None)?
+            && !order.is_of_times
+        {
             let plan = order.whole_plan(indexes, descending);
             return Ok(ChosenPlan { plan, documents, is_large: true, ..ChosenPlan::default() });
         }
@@ -284,7 +299,10 @@ pub(crate) fn suggest_index(
     for condition in known.map_or(&[][..], KnownCondition::conditions) {
         match condition {
             Condition::Field(field) => {
-                let has_ranges = field.values.iter().any(|span| !span.point && span.exact);
+                let has_ranges = field
+                    .values
+                    .iter()
+                    .any(|span| !span.point && (span.exact || span.times.is_some()));
                 fields.push((has_ranges, &field.path));
             }
             Condition::Any(parts) => fields.extend(parts.iter().find_map(|part| match part {
@@ -310,6 +328,7 @@ pub(crate) fn suggest_index(
 
 struct Planner<'p, S> {
     statistics: &'p S,
+    meter: Option<&'p Meter>,
 }
 
 impl<S: Statistics> Planner<'_, S> {
@@ -333,8 +352,13 @@ impl<S: Statistics> Planner<'_, S> {
             candidates.extend(self.union(parts)?);
         }
         for IndexPath { ranges, is_complete } in &paths.indexes {
-            let Estimate { entries, ids } = self.entries(ranges)?;
-            let access = Access::Index(ranges.clone());
+            let mut ranges = ranges.clone();
+            if ranges.ranges.iter().any(|range| range.times.is_some()) {
+                let meter = Meter::default();
+                ranges = self.statistics.tightened(&ranges, self.meter.unwrap_or(&meter))?.into();
+            }
+            let Estimate { entries, ids } = self.entries(&ranges)?;
+            let access = Access::Index(ranges);
             candidates.push(Candidate {
                 access,
                 entries,

@@ -23,6 +23,7 @@
 
 use std::sync::Arc;
 
+use super::instants::Instants;
 use super::spans::{Span, Spans, after};
 use crate::codec::entry::{ELEMENT, IndexedFields};
 use crate::codec::key::CUT;
@@ -44,6 +45,8 @@ pub(crate) struct KeyRange {
     /// Whether all entries have the same value in each limited field. Then `low` ends with that
     /// value.
     pub(crate) point: bool,
+    /// The times that are wanted, and the place in an entry at which their text begins.
+    pub(crate) times: Option<(usize, Instants)>,
 }
 
 impl KeyRange {
@@ -81,7 +84,13 @@ impl IndexRanges {
     /// The ranges for the values of the first fields of an index, in the order of these fields.
     pub(crate) fn new(index: &SourceIndex, fields: &[FieldValues<'_>]) -> IndexRanges {
         let cut = index.fields.cut();
-        let all = KeyRange { low: Vec::new(), high: vec![ELEMENT + 1], exact: true, point: true };
+        let all = KeyRange {
+            low: Vec::new(),
+            high: vec![ELEMENT + 1],
+            exact: true,
+            point: true,
+            times: None,
+        };
         let mut ranges = vec![all];
 
         // Narrow the ranges field by field, as long as one of them is a point.
@@ -117,8 +126,13 @@ impl IndexRanges {
 
     /// All entries of an index except those of array elements: every document once.
     pub(crate) fn all(index: &SourceIndex) -> IndexRanges {
-        let everything =
-            KeyRange { low: Vec::new(), high: vec![ELEMENT], exact: true, point: false };
+        let everything = KeyRange {
+            low: Vec::new(),
+            high: vec![ELEMENT],
+            exact: true,
+            point: false,
+            times: None,
+        };
         IndexRanges {
             name: index.name.clone(),
             fields: Arc::clone(&index.fields),
@@ -159,7 +173,8 @@ fn extend_points(ranges: Vec<KeyRange>, values: &Spans, cut: usize) -> Vec<KeyRa
                 high.splice(..0, range.low.iter().copied());
             }
             let exact = range.exact && span.exact;
-            extended.push(KeyRange { low, high, exact, point: span.point });
+            let times = span.times.map(|times| (range.low.len(), times));
+            extended.push(KeyRange { low, high, exact, point: span.point, times });
         }
     }
     merge_overlapping(extended)
@@ -174,6 +189,7 @@ fn merge_overlapping(ranges: Vec<KeyRange>) -> Vec<KeyRange> {
             Some(last) if range.low < last.high => {
                 last.point &= range.point && range.low == last.low;
                 last.exact &= range.exact;
+                last.times = None;
                 last.high = std::mem::take(&mut last.high).max(range.high);
             }
             _ => joined.push(range),

@@ -16,6 +16,7 @@
 //! 1. Spans are in ascending order and do not overlap.
 //! 2. An exact span has no document for which its condition is false or raises.
 
+use super::instants::Instants;
 use crate::codec::entry::{ELEMENT, MANY};
 use crate::codec::key::{self, ARRAY, MISSING, NULL, NUMBER, OBJECT, STRING};
 use crate::types::Value;
@@ -29,6 +30,8 @@ pub(crate) struct Span {
     pub(crate) point: bool,
     /// Whether the condition is true of every value in the span.
     pub(crate) exact: bool,
+    /// The times that its texts have to mean, if the condition is about times.
+    pub(crate) times: Option<Instants>,
 }
 
 /// A set of values.
@@ -55,11 +58,11 @@ pub(crate) fn whole_key(value: &Value) -> Vec<u8> {
 
 impl Span {
     fn of_point(low: Vec<u8>, exact: bool) -> Span {
-        Span { high: after(low.clone()), low, point: true, exact }
+        Span { high: after(low.clone()), low, point: true, exact, times: None }
     }
 
     fn between(low: Vec<u8>, high: Vec<u8>) -> Span {
-        Span { low, high, point: false, exact: true }
+        Span { low, high, point: false, exact: true, times: None }
     }
 
     /// Whether the span has keys of array elements.
@@ -119,9 +122,38 @@ impl Spans {
 
     /// The strings that begin with `prefix`.
     pub(crate) fn prefix(prefix: &str) -> Spans {
-        let mut low = Vec::new();
-        key::encode_prefix(prefix, &mut low);
-        Spans(vec![Span::between(low.clone(), after(low))])
+        Spans::prefixes(prefix, prefix)
+    }
+
+    /// The strings from `first` on, up to those that begin with `last`.
+    pub(crate) fn prefixes(first: &str, last: &str) -> Spans {
+        let [mut low, mut high] = [Vec::new(), Vec::new()];
+        key::encode_prefix(first, &mut low);
+        key::encode_prefix(last, &mut high);
+        Spans::non_empty(low, after(high))
+    }
+
+    /// The same texts, of which only those with these times are wanted.
+    pub(crate) fn of_times(mut self, times: Instants) -> Spans {
+        self.0.iter_mut().for_each(|span| span.times = Some(times));
+        self.inexact()
+    }
+
+    /// The values over which `for` may yield one of this set: arrays with such an element, and all
+    /// strings and objects.
+    pub(crate) fn of_an_element(self) -> Spans {
+        let inside = |key: Vec<u8>| [vec![ELEMENT], key].concat();
+        let element = |Span { low, high, point, .. }: Span| Span {
+            low: inside(low),
+            high: inside(high),
+            point,
+            exact: false,
+            times: None,
+        };
+        let iterable = [STRING, OBJECT].map(|kind| Span::between(vec![kind], vec![kind + 1]));
+        let many = Span::of_point(vec![ELEMENT, MANY], false);
+        let spans = self.0.into_iter().map(element).chain(iterable).chain([many]);
+        Spans::union_of([Spans(spans.collect())]).inexact()
     }
 
     /// The values that contain `value`: arrays with an equal element. If `value` is a string, then
@@ -204,7 +236,8 @@ impl Spans {
     /// element.
     pub(crate) fn may_repeat(&self) -> bool {
         let is_many = |span: &Span| span.low.get(1) == Some(&MANY);
-        let elements = self.0.iter().filter(|span| span.is_element() && !is_many(span)).count();
+        let elements = self.0.iter().filter(|span| span.is_element() && !is_many(span));
+        let elements: usize = elements.map(|span| if span.point { 1 } else { 2 }).sum();
         let arrays =
             self.0.iter().any(|span| span.low[..] < [ARRAY + 1][..] && span.high[..] > [ARRAY][..]);
         elements > 1 || (elements == 1 && arrays)
@@ -221,6 +254,9 @@ impl Spans {
         all.sort_by(|a, b| a.low.cmp(&b.low).then_with(|| a.high.cmp(&b.high)));
         let mut united: Vec<Span> = Vec::new();
         for span in all {
+            if let Some(last) = united.last_mut().filter(|last| span.low < last.high) {
+                last.times = last.times.zip(span.times).map(|(a, b)| a.or(b));
+            }
             match united.last_mut() {
                 // The same span twice. It is exact if one of the two is.
                 Some(last) if last.low == span.low && last.high == span.high => {
@@ -252,7 +288,8 @@ impl Spans {
             if low < high {
                 let (low, high) = (low.clone(), high.clone());
                 let point = a.point || b.point;
-                common.push(Span { low, high, point, exact: a.exact && b.exact });
+                let times = a.times.into_iter().chain(b.times).reduce(Instants::and);
+                common.push(Span { low, high, point, exact: a.exact && b.exact, times });
             }
             if a.high <= b.high {
                 left.next();
@@ -271,6 +308,7 @@ impl Spans {
             high: last.high.clone(),
             point: false,
             exact: false,
+            times: None,
         });
         Spans(hull.into_iter().collect())
     }

@@ -39,9 +39,11 @@ use super::parallel::{Sifted, fold};
 use super::prefetch::{AtHand, DOCUMENTS_AT_ONCE, Prefetch};
 use super::resume::PageStart;
 use super::spilled::{self, SpilledResults};
+use super::time_order_scan::TimeOrderScan;
 use super::top_k::{RankedResult, TopK};
 use crate::codec::{EncodedDocument, ObjectRef, Place, ValueRef};
 use crate::env::Env;
+use crate::query::plan::field::Field;
 use crate::query::plan::planner::{PlanRequest, choose, in_order_of_index};
 use crate::query::plan::ranges::IndexRanges;
 use crate::query::plan::{ChosenPlan, Plan};
@@ -252,8 +254,10 @@ pub fn count_within<S: Source>(
 ) -> Result<Counted> {
     let mut skipped = Skipped::default();
     let Some(program) = filter else { return Ok(Counted { count: source.count(), skipped }) };
-    let chosen =
-        choose(source, PlanRequest { filter, count_only: true, ..PlanRequest::default() })?;
+    let chosen = choose(
+        source,
+        PlanRequest { filter, count_only: true, meter: Some(meter), ..PlanRequest::default() },
+    )?;
     meter.expect(chosen.documents)?;
 
     // Use the keys of an index alone, if they are certain.
@@ -424,6 +428,7 @@ impl<S: Source> Execution<S> {
             limit: Some(self.remaining).filter(|limit| *limit < u64::MAX),
             strict: self.skipped.strict,
             count_only: false,
+            meter: Some(&self.meter),
         }
     }
 
@@ -588,7 +593,15 @@ impl<S: Source> Execution<S> {
         let skipped = &mut self.skipped;
         let meter = &self.meter;
         meter.set_kept(0);
-        let look = |best: &mut TopK, found| lambdas.rank(found, best, after, skipped, meter);
+        let mut look = |best: &mut TopK, found| lambdas.rank(found, best, after, skipped, meter);
+        let (source, best) = (&self.source, TopK::new(self.remaining));
+
+        let reads_time = |(key, _): &(Program, bool)| Field::of_time(key.code()).is_some();
+        if ranges.fields.paths()[fixed].lambda().is_none() && lambdas.order.iter().any(reads_time) {
+            let after = after.and_then(|(key, id)| Some((key.as_ref()?, id)));
+            let scan = TimeOrderScan { source, ranges, fixed, descending, meter };
+            return Ok(scan.run(after, best, &mut |best, it| look(best, (it, false)))?.in_order());
+        }
 
         // If an earlier page ended at a known key, begin there.
         let start = match after {
@@ -600,8 +613,6 @@ impl<S: Source> Execution<S> {
             None => (ranges, None),
         };
 
-        let source = &self.source;
-        let best = TopK::new(self.remaining);
         let group = ValueGroup::default();
         let walk = IndexOrderScan {
             source,
