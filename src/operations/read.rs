@@ -148,6 +148,11 @@ impl Rows {
         }
     }
 
+    /// The notes of a pipeline, after its last result.
+    pub fn notes(&self) -> &[String] {
+        if let Source::Pipeline(cursor) = &self.0 { cursor.notes() } else { &[] }
+    }
+
     /// How old the results may be. Zero unless the read is stale.
     pub fn age(&self) -> Duration {
         match &self.0 {

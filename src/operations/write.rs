@@ -1,5 +1,6 @@
 //! Changes of stored documents: of one by its id, of the first that matches, or of all that match.
 
+use psdb_core::client::ManyFields;
 use psdb_core::client::{FindOneAnd, Inserted, Updated, WriteOne};
 use psdb_core::codec::EncodedDocument;
 use psdb_core::protocol::{Returned, SkippedDocuments};
@@ -165,7 +166,8 @@ impl Documents {
         const WHAT: &str = "a change of many documents";
         spec.check_for_query(WHAT)?;
         let returns = spec.returned != Returned::Nothing;
-        check_unset(WHAT, &[("unset", !spec.unset.is_empty()), ("returned", returns)])?;
+        let updates = matches!(spec.edit, Edit::Update(_));
+        check_unset(WHAT, &[("unset", !updates && !spec.unset.is_empty()), ("returned", returns)])?;
         let (filter, mut parameters) = only_filter(WHAT, query)?;
         let filter = filter.unwrap_or_else(|| lambda(EVERY_DOCUMENT));
         for (name, value) in spec.parameters.values()? {
@@ -174,7 +176,8 @@ impl Documents {
 
         let updated = match spec.edit {
             Edit::Update(Patch::Json(json)) => {
-                self.database.update_many_json(with_all(filter, &parameters)?, &json).await?
+                let filter = with_all(filter, &parameters)?;
+                self.database.update_many_with(filter, ManyFields::Json(&json), spec.unset).await?
             }
             Edit::Update(Patch::Lambda(patch)) => {
                 // Both lambdas may use the same parameters, and each need not use all.
@@ -183,7 +186,9 @@ impl Documents {
                     with_all(lambda, &own)
                 };
                 let (filter, patch) = (with_own(filter)?, with_own(lambda(patch))?);
-                self.database.update_many_computed(filter, patch).await?
+                self.database
+                    .update_many_with(filter, ManyFields::Computed(patch), spec.unset)
+                    .await?
             }
             Edit::Delete => {
                 let done = self.database.delete_many(with_all(filter, &parameters)?).await?;

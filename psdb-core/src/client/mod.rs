@@ -83,7 +83,8 @@ pub use write::one::{ReturningNew, ReturningOld, WriteOne};
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use {
-    read::find::Search, transaction::Attempt, typed::DocumentType, write::runs::UniqueValues,
+    read::find::Search, transaction::Attempt, typed::DocumentType, write::many::ManyFields,
+    write::runs::UniqueValues,
 };
 
 // What the client's methods return, so that programs need no other module.

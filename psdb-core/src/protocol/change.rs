@@ -10,7 +10,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Order;
-use crate::query::ByPurpose;
 use crate::types::{DocumentId, LogIndex, Term};
 
 /// A change of one document.
@@ -26,19 +25,6 @@ pub struct DocumentChange {
     pub upsert: bool,
     /// Which document to return.
     pub returned: Returned,
-}
-
-impl DocumentChange {
-    /// The texts of its lambdas.
-    pub(crate) fn lambdas(&self) -> ByPurpose<Option<&str>> {
-        let patch = self.edit.lambda().map(String::as_str);
-        match &self.target {
-            Target::Id(_) => [None, None, patch],
-            Target::First { filter, order, .. } => {
-                [filter.as_deref(), order.as_ref().map(|order| order.key.as_str()), patch]
-            }
-        }
-    }
 }
 
 /// The document that a change is for.
@@ -76,6 +62,14 @@ pub enum Edit {
 impl Edit {
     /// The lambda that computes the fields, if there is one.
     pub fn lambda(&self) -> Option<&String> {
+        match self {
+            Edit::Update { fields: Fields::Computed(lambda), .. }
+            | Edit::Replace(Fields::Computed(lambda)) => Some(lambda),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn lambda_mut(&mut self) -> Option<&mut String> {
         match self {
             Edit::Update { fields: Fields::Computed(lambda), .. }
             | Edit::Replace(Fields::Computed(lambda)) => Some(lambda),

@@ -26,15 +26,17 @@ use super::previous::requests::{self, Nested};
 use super::{Framed, MasterRequest, RequestOwner, Seen, ShardRequest, TransactionRequest};
 use crate::codec::frame::{self, ENVELOPE_VERSION, FrameError};
 use crate::query::Bindings;
+use crate::query::pipeline::Unseen;
 
 const OWNER: u64 = 1;
 const BINDINGS: u64 = 1 << 1;
 const MAX_AGE: u64 = 1 << 2;
 const READ_FROM: u64 = 1 << 3;
+const NAMED_FIELDS: u64 = 1 << 4;
 const FEED_POLL: u64 = 1 << 32;
 const FEED_SNAPSHOT: u64 = 1 << 33;
 /// The bits that a node has to know and this release does not.
-const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM);
+const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM | NAMED_FIELDS);
 
 /// A request with its options.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,6 +62,10 @@ pub struct RequestOptions {
     pub max_age: Option<Duration>,
     /// The state that a transaction or a snapshot reads.
     pub(crate) read_from: Option<ReadFrom>,
+    /// The fields that each step of a pipeline names. It gets [`ShardResponse::RecordsAndFields`].
+    ///
+    /// [`ShardResponse::RecordsAndFields`]: super::ShardResponse::RecordsAndFields
+    pub(crate) named_fields: Option<Vec<Unseen>>,
     /// A hint that a query is the snapshot of a feed. Its pages are small, and unless it is strict,
     /// it skips the documents on which its filter exceeds a limit.
     pub(crate) is_feed_snapshot: bool,
@@ -138,19 +144,21 @@ impl<R: Serialize> Serialize for Payload<'_, R> {
         }
         options.max_age.iter().try_for_each(|age| values.serialize_element(age))?;
         options.read_from.iter().try_for_each(|from| values.serialize_element(from))?;
+        options.named_fields.iter().try_for_each(|named| values.serialize_element(named))?;
         values.end()
     }
 }
 
 /// Encodes an envelope whose request takes about `size_bytes`. `hints` are further bits.
 fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -> Bytes {
-    let RequestOptions { owner, bindings, max_age, read_from, is_feed_snapshot } =
+    let RequestOptions { owner, bindings, max_age, read_from, named_fields, is_feed_snapshot } =
         &envelope.options;
     let present = [
         (OWNER, owner.is_some()),
         (BINDINGS, !bindings.is_empty()),
         (MAX_AGE, max_age.is_some()),
         (READ_FROM, read_from.is_some()),
+        (NAMED_FIELDS, named_fields.is_some()),
         (FEED_SNAPSHOT, *is_feed_snapshot),
     ];
     match present.iter().filter(|(_, is_set)| *is_set).fold(hints, |bits, (bit, _)| bits | bit) {
@@ -179,6 +187,7 @@ fn decode<R: Nested + DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, Fra
         bindings: has(BINDINGS).then(|| take(rest)).transpose()?.unwrap_or_default(),
         max_age: has(MAX_AGE).then(|| take(rest)).transpose()?,
         read_from: has(READ_FROM).then(|| take(rest)).transpose()?,
+        named_fields: has(NAMED_FIELDS).then(|| take(rest)).transpose()?,
         is_feed_snapshot: has(FEED_SNAPSHOT),
     };
     Ok(R::unnest(Envelope { request, options }))

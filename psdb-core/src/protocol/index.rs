@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::query::index_lambda;
+use crate::query::{Lambda, index_lambda};
 use crate::sorted::SortedSet;
 use crate::types::{
     Error, FieldPath, IndexName, Limits, Result, read_field_path, validate_defined_path,
@@ -55,8 +55,11 @@ impl IndexDefinition {
         for field in fields {
             let field = field.into();
             let is_lambda = FieldPath::is_lambda(&field);
-            let path =
-                if is_lambda { index_lambda::path(&field) } else { read_field_path(&field) }?;
+            let path = if is_lambda {
+                index_lambda::path(&Lambda::explicit_text(&field))
+            } else {
+                read_field_path(&field)
+            }?;
             definitions.push(path.to_definition());
             // The default name has quotes only where they are necessary.
             names.push(if is_lambda || field.contains('"') { path.to_string() } else { field });

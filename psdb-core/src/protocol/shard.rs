@@ -28,7 +28,7 @@ use super::{
     DocumentChange, FeedPage, FeedRequest, FeedState, IndexDefinition, LookedUp, Lookups,
     RequestOwner, TransactionRequest, TransactionResponse, Work,
 };
-use crate::query::pipeline::{Report, ShardPart};
+use crate::query::pipeline::{Report, ShardPart, Unseen};
 use crate::query::{
     Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec,
     Skipped,
@@ -797,6 +797,9 @@ pub enum ShardResponse {
     StatsOf(Vec<Option<ShardStats>>),
     /// The answer to [`ShardRequest::KeepCursor`].
     CursorKept,
+    /// As [`ShardResponse::Records`], for a request that has named its fields.
+    #[doc(hidden)]
+    RecordsAndFields(Box<RecordPage>, Vec<Unseen>),
 }
 
 impl ShardResponse {
@@ -805,7 +808,9 @@ impl ShardResponse {
         match self {
             ShardResponse::Page(page) => page.cursor.is_some(),
             ShardResponse::Groups(page) => page.cursor.is_some(),
-            ShardResponse::Records(page) => page.cursor.is_some(),
+            ShardResponse::Records(page) | ShardResponse::RecordsAndFields(page, _) => {
+                page.cursor.is_some()
+            }
             ShardResponse::Snapshot { .. } => true,
             _ => false,
         }

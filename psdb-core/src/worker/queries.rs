@@ -119,7 +119,7 @@ impl Core {
         running: Running,
         replica: &Group<Shard>,
         state: ShardView,
-        Envelope { request, options }: ShardEnvelope,
+        Envelope { mut request, options }: ShardEnvelope,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
@@ -127,6 +127,9 @@ impl Core {
         drop(state);
 
         let programs = BoundPrograms::new(&self.programs, options.bindings);
+        if let ShardRequest::Pipeline { part, .. } = &mut request {
+            part.segment.named = options.named_fields;
+        }
 
         let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query);
         if let Some(answer) = answer_fast(&request, &programs, &run) {
@@ -293,10 +296,15 @@ impl Core {
         let work = move || run().and_then(|mut run| Ok((run.next_page()?.rest(), run)));
         let (records, run) = self.cursors.in_turn(&running, work).await?;
 
-        let report = run.report().clone();
+        let report = run.report();
+        let unseen = run.reports_fields().then(|| report.unseen().to_vec());
         let rest = Some(run).filter(|run| !run.is_finished());
         let cursor = rest.map(|run| self.cursors.keep(running, Work::Pipeline(run))).transpose()?;
-        Ok(ShardResponse::Records(Box::new(RecordPage { records, cursor, report })))
+        let page = Box::new(RecordPage { records, cursor, report });
+        Ok(match unseen {
+            Some(unseen) => ShardResponse::RecordsAndFields(page, unseen),
+            None => ShardResponse::Records(page),
+        })
     }
 
     /// Returns the next page of groups and keeps the rest.

@@ -6,6 +6,7 @@ mod activity;
 pub(super) mod constraints;
 pub(super) mod databases;
 mod expiry_note;
+mod index_note;
 pub(super) mod indexes;
 pub(super) mod lock;
 pub(super) mod own_databases;

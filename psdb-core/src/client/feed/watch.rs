@@ -147,8 +147,8 @@ impl Watch {
         let Some(filter) = self.filter.take() else { return Ok(Wanted::All) };
         let router = self.database.router();
         let mut arguments = Arguments::default();
-        let text = arguments.take(Purpose::Filter, filter);
-        let texts = [Some(text.as_str()), None, None];
+        let mut text = arguments.take(Purpose::Filter, filter);
+        let texts = [Some(&mut text), None, None];
         let bindings = arguments.check(router.programs(), texts, now)?;
         Ok(Wanted::Matching(ReadFilter { text, bindings, strict: self.is_strict }))
     }

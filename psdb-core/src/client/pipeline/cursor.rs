@@ -11,6 +11,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::unfold;
 use tokio::sync::Mutex;
 
+use super::notes::Notes;
 use super::stages::Stage;
 use crate::client::ResultStream;
 use crate::env::Env;
@@ -27,34 +28,72 @@ pub struct PipelineCursor<V = Value> {
     read: fn(Value) -> Result<V>,
 }
 
-/// Each page with the counts up to it. After the last page comes `None`.
-type Pages = ResultStream<(Option<Records>, Report)>;
+/// A page with the counts up to it. After the last page comes one without records, with the notes.
+#[derive(Default)]
+struct Page {
+    records: Option<Records>,
+    report: Report,
+    notes: Vec<String>,
+}
+
+/// Reads the pages of the last stage.
+struct Pager {
+    last: Box<dyn Stage>,
+    notes: Notes,
+    env: Env,
+    /// That of each page.
+    timeout: Duration,
+    /// A strict pipeline reads one page ahead, so that it fails instead of returning its last.
+    ahead: Option<Page>,
+}
 
 /// The results of the last stage, page by page.
 pub(in crate::client) struct Results {
     /// `None` at the end. The lock is never taken; it makes the cursor `Sync`.
-    pages: Option<Mutex<Pages>>,
+    pages: Option<Mutex<ResultStream<Page>>>,
     page: Records,
     pub(super) report: Report,
+    notes: Vec<String>,
     pub(in crate::client) age: Duration,
 }
 
+impl Pager {
+    async fn next(&mut self) -> Result<Page> {
+        let page = match self.ahead.take() {
+            Some(page) => page,
+            None => self.read().await?,
+        };
+        if self.notes.is_strict && page.records.is_some() {
+            self.ahead = Some(Box::pin(self.read()).await?);
+        }
+        Ok(page)
+    }
+
+    async fn read(&mut self) -> Result<Page> {
+        // A page without results gives the next one no more time.
+        let deadline = (self.env.instant() + self.timeout, self.timeout);
+        let mut records = self.last.next(deadline).await?;
+        while records.as_ref().is_some_and(Records::is_empty) {
+            records = self.last.next(deadline).await?;
+        }
+        let report = self.last.report();
+        let notes = if records.is_none() { self.notes.of(&report).await? } else { Vec::new() };
+        Ok(Page { records, report, notes })
+    }
+}
+
 impl Results {
-    /// `timeout` is that of each page.
-    pub(super) fn new(last: Box<dyn Stage>, env: Env, timeout: Duration, age: Duration) -> Results {
+    pub(super) fn new(
+        last: Box<dyn Stage>,
+        notes: Notes,
+        (env, timeout): (Env, Duration),
+        age: Duration,
+    ) -> Results {
         let report = last.report();
-        let pages = unfold(last, move |mut last| {
-            let deadline = (env.instant() + timeout, timeout);
-            async move {
-                // A page without results gives the next one no more time.
-                let mut page = last.next(deadline).await;
-                while page.as_ref().is_ok_and(|page| page.as_ref().is_some_and(Records::is_empty)) {
-                    page = last.next(deadline).await;
-                }
-                Some((page.map(|page| (page, last.report())), last))
-            }
-        });
-        Results { pages: Some(Mutex::new(pages.boxed())), page: Records::default(), report, age }
+        let pager = Pager { last, notes, env, timeout, ahead: None };
+        let pages = unfold(pager, |mut pager| async move { Some((pager.next().await, pager)) });
+        let pages = Some(Mutex::new(pages.boxed()));
+        Results { pages, page: Records::default(), report, notes: Vec::new(), age }
     }
 
     /// Ends them with this page.
@@ -69,9 +108,9 @@ impl Results {
             let Some(pages) = &mut self.pages else { return Ok(false) };
             let next = pages.get_mut().next().await.transpose();
             let next = next.inspect_err(|_| self.end_with(Records::default()))?;
-            let (page, report) = next.unwrap_or_default();
-            self.report = report;
-            let Some(page) = page else {
+            let Page { records, report, notes } = next.unwrap_or_default();
+            (self.report, self.notes) = (report, notes);
+            let Some(page) = records else {
                 self.end_with(Records::default());
                 return Ok(false);
             };
@@ -143,5 +182,12 @@ impl<V> PipelineCursor<V> {
     /// comes from no document is named by the beginning of its JSON.
     pub fn skipped(&self) -> SkippedDocuments {
         self.results.skipped()
+    }
+
+    /// After the last result, one sentence for each field that a step names and none of its inputs
+    /// had, and for each join whose keys could not match. A strict pipeline fails instead, with
+    /// [`crate::Error::InvalidRequest`].
+    pub fn notes(&self) -> &[String] {
+        &self.results.notes
     }
 }

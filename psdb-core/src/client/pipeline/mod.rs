@@ -10,6 +10,7 @@
 mod cursor;
 mod explain;
 mod insert;
+mod notes;
 mod prepare;
 mod rerun;
 mod shards;

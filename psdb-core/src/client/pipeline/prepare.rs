@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cursor::Results;
+use super::notes::Notes;
 use super::rerun::Rerunning;
 use super::stages::{Computing, Reducing, Stage, Window};
 use crate::client::database::Database;
@@ -26,7 +27,7 @@ use crate::query::pipeline::{
 };
 use crate::query::{Lambda, PlanTree};
 use crate::transport::BoxFuture;
-use crate::types::{Error, FieldPath, Result, Value, read_field_path};
+use crate::types::{Error, Feature, FieldPath, GroupId, Result, Value, read_field_path};
 
 /// The most bytes of documents that one pipeline sends to the shards for its joins.
 const SENT_BYTES: u64 = 4 << 20;
@@ -73,6 +74,9 @@ impl Request {
         let router = database.router();
         let mut plan = Plan::new(spec, router.programs(), router.env())?;
         database.check_name()?;
+        // The level comes with the first map.
+        router.shard_count(router.deadline(database.timeout())).await?;
+        plan.asks_for_fields = router.is_known_to_have(GroupId::METADATA, Feature::NamedFields);
 
         let mut source = Reader { database: database.clone(), max_age: *max_age };
         if loads && matches!(database.scope(), Scope::OneMoment) && spec.joined().next().is_some() {
@@ -171,6 +175,7 @@ impl Reader {
     /// Asks the shards, and puts the stages of the client on top of them.
     pub(super) async fn start(&self, mut plan: Plan) -> Result<Results> {
         let (env, timeout) = (self.database.router().env(), self.database.timeout());
+        let notes = Notes::new(self, &plan);
         let segment = plan.next_segment(true);
         let end = segment.end.clone();
         let (shards, age) = Rerunning::ask(self, segment).await?;
@@ -190,7 +195,7 @@ impl Reader {
             last = Box::new(Window::new(last, label.number, skip, limit));
             plan.steps.pop_front();
         }
-        Ok(Results::new(last, env.clone(), timeout, age))
+        Ok(Results::new(last, notes, (env.clone(), timeout), age))
     }
 }
 

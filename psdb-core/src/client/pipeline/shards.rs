@@ -157,7 +157,7 @@ impl Shards {
         let Some(mut run) = own.run.take() else { return Ok(()) };
         let (page, run) =
             compute(self.router.env(), deadline, move || (run.next_page(), run)).await?;
-        own.report = run.report().clone();
+        own.report = run.report();
         own.run = Some(run);
         self.merger.add(self.parts.len(), page?);
         Ok(())

@@ -172,7 +172,7 @@ impl Stage for Computing {
 
     fn report(&self) -> Report {
         let mut report = self.input.report();
-        self.runner.iter().for_each(|runner| report.add_later(runner.report()));
+        self.runner.iter().for_each(|runner| report.add_later(&runner.report()));
         report
     }
 }

@@ -63,12 +63,12 @@ impl Database {
         max_age: Option<Duration>,
     ) -> Result<Started<'_>> {
         let mut arguments = Arguments::default();
-        let filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
-        let texts = [filter.as_deref(), None, None];
+        let mut filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
+        let texts = [filter.as_mut(), None, None];
         let lambdas =
             arguments.compile(self.router().programs(), texts, self.router().env().now())?;
 
-        if Brief::allows(texts, arguments.size_bytes()) {
+        if Brief::allows([filter.as_deref(), None, None], arguments.size_bytes()) {
             let mut sum = Count::none();
             let take =
                 &mut |_, part: BriefAnswer| sum.add(part.count, SkippedDocuments::of(part.skipped));

@@ -98,9 +98,9 @@ impl<T: FromDocument> Find<T> {
         self
     }
 
-    /// Sorts in descending order. Call it after [`Find::sort`]; without a sort it has no effect.
+    /// Sorts in descending order: by the key of [`Find::sort`], or else by `_id`.
     pub fn descending(mut self) -> Self {
-        self.spec.descending = self.spec.sort.is_some();
+        self.spec.descending = true;
         self
     }
 
@@ -226,7 +226,7 @@ impl Find<Document> {
     }
 
     #[inline(never)]
-    fn explain_with(self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
+    fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
         Box::pin(async move {
             let bindings = Bindings::of(&self.compile()?);
             let QuerySpec { skip, limit, .. } = self.spec;
@@ -248,7 +248,7 @@ impl Find<Document> {
         })
     }
 
-    pub(crate) fn compile(&self) -> Result<ByPurpose<Option<Program>>> {
+    pub(crate) fn compile(&mut self) -> Result<ByPurpose<Option<Program>>> {
         let router = self.database.router();
         self.spec.compile(router.programs(), router.env().now())
     }
@@ -264,11 +264,10 @@ impl Find<Document> {
     }
 
     #[inline(never)]
-    fn start(self, after: Option<After>, keeps_bytes: bool) -> Result<Started> {
+    fn start(mut self, after: Option<After>, keeps_bytes: bool) -> Result<Started> {
         let lambdas = self.compile()?;
         let Find { database, spec, max_age, is_feed_snapshot } = self;
-        let descending = spec.descending && spec.sort.is_some();
-        let window = Window { descending, skip: spec.skip, limit: spec.limit };
+        let window = Window { descending: spec.descending, skip: spec.skip, limit: spec.limit };
         let parameter_bytes = spec.parameter_bytes();
         let query = Query { after, ..Query::of(spec) };
 

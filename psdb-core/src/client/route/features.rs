@@ -39,7 +39,7 @@ impl RouterCore {
     }
 
     /// Whether a group is known to have a feature. No node is asked.
-    pub(super) fn is_known_to_have(&self, group: GroupId, feature: Feature) -> bool {
+    pub(crate) fn is_known_to_have(&self, group: GroupId, feature: Feature) -> bool {
         self.levels.0.lock().get(&group).is_some_and(|level| feature.exists_at(*level))
     }
 

@@ -193,15 +193,15 @@ impl<T: FromDocument> FindOneAnd<T> {
     /// [`crate::client::Find::sort`] does.
     pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
         let key = self.arguments.take(Purpose::Key, key.into());
-        self.order = Some(Order { key, descending: false });
+        let descending = self.order.as_ref().is_some_and(|order| order.descending);
+        self.order = Some(Order { key, descending });
         self
     }
 
-    /// Chooses the last document in this order. Call it after [`FindOneAnd::sort`].
+    /// Chooses the last document: in the order of [`FindOneAnd::sort`], or else of `_id`.
     pub fn descending(mut self) -> Self {
-        if let Some(order) = &mut self.order {
-            order.descending = true;
-        }
+        let key = self.order.take().map_or_else(|| Lambda::of_id().into_text(), |order| order.key);
+        self.order = Some(Order { key, descending: true });
         self
     }
 
@@ -243,10 +243,11 @@ impl FindOneAnd {
     #[inline(never)]
     fn change_first(self) -> BoxFuture<'static, Result<Option<Document>>> {
         Box::pin(async move {
-            let FindOneAnd { database, filter, order, edit, returned, arguments, .. } = self;
-            let edit = edit?;
-            let key = order.as_ref().map(|order| order.key.as_str());
-            let texts = [Some(filter.as_str()), key, edit.lambda().map(String::as_str)];
+            let FindOneAnd { database, mut filter, mut order, edit, returned, arguments, .. } =
+                self;
+            let mut edit = edit?;
+            let key = order.as_mut().map(|order| &mut order.key);
+            let texts = [Some(&mut filter), key, edit.lambda_mut()];
             let bindings = &arguments.check(
                 database.router().programs(),
                 texts,

@@ -60,6 +60,17 @@ pub struct DeletedMany {
     pub skipped: SkippedDocuments,
 }
 
+/// The fields that an update of many documents sets.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub enum ManyFields<'a> {
+    /// The text of an object.
+    Json(&'a str),
+    /// An object.
+    Encoded(EncodedDocument),
+    /// A lambda that returns them.
+    Computed(Lambda),
+}
+
 impl<T: FromDocument> Database<T> {
     /// Sets top-level fields in every document that a lambda matches; the other fields stay. The
     /// patch is a value with the fields, or a lambda that returns them for each document, as for
@@ -102,7 +113,9 @@ impl<T: FromDocument> Database<T> {
     ) -> Result<UpdatedMany> {
         let filter = filter.into();
         match Patch::of(patch)? {
-            Patch::Fields(fields) => self.update_many_encoded(filter, fields).await,
+            Patch::Fields(fields) => {
+                self.update_many_with(filter, ManyFields::Encoded(fields), Vec::new()).await
+            }
             Patch::Lambda(text) => self.update_many_computed(filter, text.into()).await,
         }
     }
@@ -120,8 +133,7 @@ impl<T: FromDocument> Database<T> {
         filter: impl Into<Lambda>,
         patch: &str,
     ) -> Result<UpdatedMany> {
-        let patch = EncodedDocument::from_json(patch.as_bytes(), &Limits::DEFAULT)?;
-        self.update_many_encoded(filter.into(), patch).await
+        self.update_many_with(filter.into(), ManyFields::Json(patch), Vec::new()).await
     }
 
     /// As [`Database::update_many`], with a lambda whose parameters stay values.
@@ -131,34 +143,37 @@ impl<T: FromDocument> Database<T> {
     /// As [`Database::update_many`].
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn update_many_computed(&self, filter: Lambda, patch: Lambda) -> Result<UpdatedMany> {
+        self.update_many_with(filter, ManyFields::Computed(patch), Vec::new()).await
+    }
+
+    /// As [`Database::update_many`]. It also removes the fields at the paths in `unset`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::update_many`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn update_many_with(
+        &self,
+        filter: Lambda,
+        fields: ManyFields<'_>,
+        unset: Vec<String>,
+    ) -> Result<UpdatedMany> {
         let mut arguments = Arguments::default();
-        let fields = Fields::Computed(arguments.take(Purpose::Result, patch));
-        self.update_matching(filter, fields, arguments).await
-    }
-
-    async fn update_many_encoded(
-        &self,
-        filter: Lambda,
-        patch: EncodedDocument,
-    ) -> Result<UpdatedMany> {
-        let (None, patch) = patch.split_id()? else {
-            let reason = "_id cannot be changed; leave it out".into();
-            return Err(Error::InvalidDocument { reason });
+        let given = |patch: EncodedDocument| match patch.split_id()? {
+            (None, patch) => Ok(Fields::Given(patch.into_bytes())),
+            _ => {
+                Err(Error::InvalidDocument { reason: "_id cannot be changed; leave it out".into() })
+            }
         };
-
-        let fields = Fields::Given(patch.bytes().clone());
-        self.update_matching(filter, fields, Arguments::default()).await
-    }
-
-    async fn update_matching(
-        &self,
-        filter: Lambda,
-        fields: Fields,
-        arguments: Arguments,
-    ) -> Result<UpdatedMany> {
-        let edit = Edit::Update { fields, unset: Vec::new() };
+        let fields = match fields {
+            ManyFields::Json(text) => {
+                given(EncodedDocument::from_json(text.as_bytes(), &Limits::DEFAULT)?)?
+            }
+            ManyFields::Encoded(patch) => given(patch)?,
+            ManyFields::Computed(patch) => Fields::Computed(arguments.take(Purpose::Result, patch)),
+        };
         let Progress { changed, skipped, .. } =
-            change_many(&self.typed(), filter, edit, arguments).await?;
+            change_many(&self.typed(), filter, Edit::Update { fields, unset }, arguments).await?;
         Ok(UpdatedMany { matched: changed, modified: changed, skipped })
     }
 
@@ -184,13 +199,13 @@ impl<T: FromDocument> Database<T> {
 fn change_many(
     database: &Database,
     filter: Lambda,
-    edit: Edit,
+    mut edit: Edit,
     mut arguments: Arguments,
 ) -> BoxFuture<'_, Result<Progress>> {
     Box::pin(async move {
         let router = database.router();
-        let filter = arguments.take(Purpose::Filter, filter);
-        let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
+        let mut filter = arguments.take(Purpose::Filter, filter);
+        let texts = [Some(&mut filter), None, edit.lambda_mut()];
         let bindings = &arguments.check(router.programs(), texts, router.env().now())?;
         database.check_name()?;
         if let Some(transaction) = database.transaction() {

@@ -194,7 +194,7 @@ impl WriteOne {
                 return Ok(self.compute(Returned::Nothing).await?.1.updated);
             }
             let router = self.database.router();
-            self.arguments.check(router.programs(), [None; 3], router.env().now())?;
+            self.arguments.check(router.programs(), [None, None, None], router.env().now())?;
 
             let id = self.id.clone();
             let mut required = self.required;
@@ -239,10 +239,13 @@ impl WriteOne {
 
             let target = Target::Id(id.clone());
             let if_version = required.version;
-            let change = DocumentChange { target, edit, if_version, upsert, returned };
+            let mut change = DocumentChange { target, edit, if_version, upsert, returned };
             let router = database.router();
-            let bindings =
-                arguments.check(router.programs(), change.lambdas(), router.env().now())?;
+            let bindings = arguments.check(
+                router.programs(),
+                [None, None, change.edit.lambda_mut()],
+                router.env().now(),
+            )?;
             let conditions = &required.conditions(&id);
             let changed = database.change_by_id(&id, (&change, &bindings), conditions).await?;
             Ok((database, changed))

@@ -37,6 +37,8 @@ use super::system::{self, Directory, NamedFile, retry};
 
 /// The most bytes of a lock file that are read.
 const MAX_HOLDER_BYTES: u64 = 32;
+/// The most digits of the number of a process.
+const PROCESS_DIGITS: usize = 10;
 
 /// Where a path begins that is in no held directory.
 static CURRENT_DIRECTORY: Directory = Directory::current();
@@ -266,16 +268,21 @@ impl Location<'_> {
     }
 }
 
-/// Locks a file, and writes the number of this process into it.
+/// Locks a file, and writes the number of this process into it. A file with any other content is
+/// that of a user, and stays as it is.
 fn lock_file(directory: &Directory, path: &Path) -> io::Result<fs::File> {
-    let file = directory.lock(path).map_err(|error| {
-        if error.kind() != io::ErrorKind::WouldBlock {
-            return error;
-        }
+    let holder = || {
         let read = |file| io::read_to_string(io::Read::take(file, MAX_HOLDER_BYTES));
-        let holder = directory.open(path, OpenMode::Read).and_then(read);
-        io::Error::new(io::ErrorKind::WouldBlock, holder.unwrap_or_default())
+        let is_number = |text: &String| text.bytes().all(|it| it.is_ascii_digit() || it == 0);
+        directory.open(path, OpenMode::Read).and_then(read).ok().filter(is_number)
+    };
+    let file = directory.lock(path).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => io::Error::new(error.kind(), holder().unwrap_or_default()),
+        _ => error,
     })?;
+    if holder().is_none_or(|number| number.len() > PROCESS_DIGITS) {
+        return Ok(file);
+    }
 
     // The number only helps to find this process. So it does not matter if it is lost.
     let number = std::process::id().to_string();

@@ -48,6 +48,8 @@ pub enum Feature {
     PolledQueues,
     /// The numbers of an expiry can be seconds.
     ExpiryUnits,
+    /// A shard says which fields the rows of a pipeline had, and groups by the equality of `==`.
+    NamedFields,
 }
 
 impl Feature {
@@ -70,7 +72,8 @@ impl Feature {
             | Feature::CrossDatabaseMarks
             | Feature::TokensWithNow
             | Feature::PolledQueues
-            | Feature::ExpiryUnits => 5,
+            | Feature::ExpiryUnits
+            | Feature::NamedFields => 5,
         }
     }
 

@@ -14,8 +14,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::lambda::{Named, in_order};
+use super::lambda::{Named, in_order, value_in};
 use super::syntax::bind::Room;
+use super::syntax::explicit::explicit;
+use super::syntax::known::Known;
 use super::syntax::now::{self, NOW};
 use super::template::are_identical;
 use super::{Lambda, Parameters, Program, Programs};
@@ -58,7 +60,7 @@ impl Arguments {
         all.map(Parameters::size_bytes).sum()
     }
 
-    /// Compiles the lambdas of the request, for their errors, and returns their values.
+    /// As [`Arguments::compile`], but returns the values of the lambdas.
     ///
     /// # Errors
     ///
@@ -66,13 +68,13 @@ impl Arguments {
     pub fn check(
         &self,
         programs: &Programs,
-        texts: ByPurpose<Option<&str>>,
+        texts: ByPurpose<Option<&mut String>>,
         now: Timestamp,
     ) -> Result<Bindings> {
         Ok(Bindings::of(&self.compile(programs, texts, now)?))
     }
 
-    /// Compiles the lambdas of the request.
+    /// Compiles the lambdas of the request, and gives their texts the form in which they are sent.
     ///
     /// # Errors
     ///
@@ -81,16 +83,42 @@ impl Arguments {
     pub fn compile(
         &self,
         programs: &Programs,
-        texts: ByPurpose<Option<&str>>,
+        texts: ByPurpose<Option<&mut String>>,
         now: Timestamp,
     ) -> Result<ByPurpose<Option<Program>>> {
-        let lambdas = std::array::from_fn(|at| texts[at].map(|text| (text, &self.own[at])));
+        let mut own = self.own.iter();
+        let lambdas = texts.map(|text| text.zip(own.next()));
         compile(programs, lambdas, &self.shared, now)
     }
 }
 
-/// Compiles the lambdas of a request. Each is a text with its own parameters.
+/// Compiles the lambdas of a request, and makes their texts explicit. Each is a text with its own
+/// parameters.
 pub(super) fn compile(
+    programs: &Programs,
+    mut lambdas: ByPurpose<Option<(&mut String, &Parameters)>>,
+    shared: &Parameters,
+    now: Timestamp,
+) -> Result<ByPurpose<Option<Program>>> {
+    let compile = |lambdas: &ByPurpose<Option<(&mut String, &Parameters)>>| {
+        let lambdas =
+            lambdas.each_ref().map(|it| it.as_ref().map(|(text, own)| (text.as_str(), *own)));
+        compile_as_written(programs, lambdas, shared, now)
+    };
+    // The columns of mistakes are those of the texts as they were written.
+    let compiled = compile(&lambdas)?;
+    let mut is_changed = false;
+    for (text, own) in lambdas.iter_mut().flatten() {
+        let (own, shared) = (own.values()?, shared.values()?);
+        let values = |name: &str| value_in(own, name).or_else(|| value_in(shared, name));
+        if let (Some(changed), _) = explicit(text, &values, &Known::Data, false) {
+            (**text, is_changed) = (changed, true);
+        }
+    }
+    if is_changed { compile(&lambdas) } else { Ok(compiled) }
+}
+
+fn compile_as_written(
     programs: &Programs,
     lambdas: ByPurpose<Option<(&str, &Parameters)>>,
     shared: &Parameters,

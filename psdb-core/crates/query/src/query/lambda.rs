@@ -19,11 +19,13 @@ use serde::{Serialize, Serializer};
 
 use super::bindings::{size_bytes, used_by};
 use super::syntax::bind::{Copies, Room, bind};
+use super::syntax::explicit::explicit;
+use super::syntax::known::Known;
 use super::syntax::now::NOW;
 use super::syntax::slots::Slots;
 use super::syntax::{parser, printer};
 use super::{Program, Programs};
-use crate::types::{Error, Result, Timestamp, Value};
+use crate::types::{Error, FieldPath, Result, Timestamp, Value};
 
 /// The name of the newtype as which lambdas serialize. No Rust type can have this name, and JSON
 /// does not show it.
@@ -38,11 +40,12 @@ pub const LAMBDA_MARK: &str = "$psdb::Lambda";
 pub struct Lambda {
     pub(super) text: String,
     pub(super) parameters: Parameters,
+    pub(super) has_defaults: bool,
 }
 
 /// A lambda without parameters. [`Lambda::bind`] adds them.
 pub fn lambda(text: impl Into<String>) -> Lambda {
-    Lambda { text: text.into(), parameters: Parameters::default() }
+    Lambda { text: text.into(), parameters: Parameters::default(), has_defaults: false }
 }
 
 impl<T: Into<String>> From<T> for Lambda {
@@ -52,6 +55,54 @@ impl<T: Into<String>> From<T> for Lambda {
 }
 
 impl Lambda {
+    /// The lambda that reads the field at a path such as `made.country`. It returns null if the
+    /// field is missing, or if the path leads through null.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use psdb_core_query as psdb_core;
+    /// use psdb_core::FieldPath;
+    /// use psdb_core::query::Lambda;
+    ///
+    /// let country = Lambda::of_path(&FieldPath::parse("made.country")?);
+    /// assert_eq!(country.to_text().unwrap(), r#"lambda d: (d.get("made") or {}).get("country")"#);
+    /// # Ok::<(), String>(())
+    /// ```
+    pub fn of_path(path: &FieldPath) -> Lambda {
+        let read = path.names().enumerate().fold("d".to_owned(), |parent, (at, name)| {
+            // A JSON string is a string of Python too.
+            let name = Value::from(name).to_json();
+            if at == 0 {
+                format!("{parent}.get({name})")
+            } else {
+                format!("({parent} or {{}}).get({name})")
+            }
+        });
+        lambda(path.lambda().map_or(format!("lambda d: {read}"), str::to_owned))
+    }
+
+    /// The key of the order in which results come without a sort.
+    #[doc(hidden)]
+    pub fn of_id() -> Lambda {
+        lambda("lambda d: d['_id']")
+    }
+
+    /// Says that a missing field has a default in the caller's model. A pipeline then has no note
+    /// about the fields that this lambda reads with `get`.
+    #[doc(hidden)]
+    pub fn with_defaults(self) -> Lambda {
+        Lambda { has_defaults: true, ..self }
+    }
+
+    /// The text of a lambda without parameters, as an index or a rule stores it.
+    #[doc(hidden)]
+    pub fn explicit_text(text: &str) -> String {
+        let is_valid = Program::compile(text).is_ok();
+        let changed = explicit(text, &|_| None, &Known::Data, false).0;
+        changed.filter(|_| is_valid).unwrap_or_else(|| text.to_owned())
+    }
+
     /// Sets the value of the name `name` in the lambda: any serde value.
     ///
     /// A variable of the lambda hides the value, as it would hide a global name in Python. The
@@ -86,7 +137,7 @@ impl Lambda {
 
     /// A lambda with parameters that are in the order of their names.
     pub(super) fn with_values(text: &str, values: Vec<Named>) -> Lambda {
-        Lambda { text: text.to_owned(), parameters: Parameters { values, mistake: None } }
+        Lambda { parameters: Parameters { values, mistake: None }, ..lambda(text) }
     }
 
     /// The text of the lambda, with its values as constants.

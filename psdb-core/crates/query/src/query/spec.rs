@@ -15,7 +15,7 @@ pub struct QuerySpec {
     pub filter: Option<Lambda>,
     /// The lambda that computes the key to sort by.
     pub sort: Option<Lambda>,
-    /// Whether the largest key comes first. Without `sort` it has no effect.
+    /// Whether the largest key comes first. Without `sort`, the key is `_id`.
     pub descending: bool,
     /// The number of results at the beginning that are left out.
     pub skip: u64,
@@ -30,15 +30,19 @@ pub struct QuerySpec {
 }
 
 impl QuerySpec {
-    /// Compiles the lambdas, with the values of their parameters.
+    /// Compiles the lambdas with the values of their parameters, and gives them the form in which
+    /// they are sent.
     #[doc(hidden)]
     pub fn compile(
-        &self,
+        &mut self,
         programs: &Programs,
         now: Timestamp,
     ) -> Result<ByPurpose<Option<Program>>> {
-        let lambdas = [&self.filter, &self.sort, &self.select]
-            .map(|lambda| lambda.as_ref().map(|it| (it.text.as_str(), &it.parameters)));
+        if self.descending {
+            self.sort.get_or_insert_with(Lambda::of_id);
+        }
+        let lambdas = [&mut self.filter, &mut self.sort, &mut self.select]
+            .map(|lambda| lambda.as_mut().map(|it| (&mut it.text, &it.parameters)));
         compile(programs, lambdas, &self.parameters, now)
     }
 

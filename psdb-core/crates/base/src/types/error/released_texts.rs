@@ -11,7 +11,6 @@
 use std::fmt::Display;
 
 use super::Error;
-use crate::types::PyError;
 
 /// The `limit` of a query that ended because its node stops, or because its client is gone.
 #[doc(hidden)]
@@ -160,14 +159,6 @@ impl Error {
         let Error::PermissionDenied { user, action } = self else { return self };
         let action = action.replace(THIS_DATABASE, &name(action.starts_with("read")));
         Error::PermissionDenied { user, action }
-    }
-}
-
-impl PyError {
-    /// Whether a lambda has asked for a key or a field that is not there.
-    #[doc(hidden)]
-    pub fn is_missing_field(&self) -> bool {
-        self.kind == "KeyError" || self.message.starts_with("'dict' object has no attribute")
     }
 }
 

@@ -228,6 +228,75 @@ impl Code {
         )
     }
 
+    /// Calls `visit` with this expression and with all that are inside it.
+    pub(crate) fn visit_all(&self, visit: &mut dyn FnMut(&Code)) {
+        fn of_parts<'c>(parts: &'c [Part], inner: &mut Vec<&'c Code>) {
+            for part in parts {
+                if let Part::Field { value, spec, .. } = part {
+                    inner.push(value);
+                    of_parts(spec, inner);
+                }
+            }
+        }
+        fn of_call<'c>(callee: &'c Code, arguments: &'c Arguments, inner: &mut Vec<&'c Code>) {
+            inner.push(callee);
+            inner.extend(arguments.by_position.iter().map(|it| &it.code));
+            inner.extend(arguments.by_name.iter().map(|it| &it.1));
+        }
+
+        let mut pending = vec![self];
+        while let Some(code) = pending.pop() {
+            visit(code);
+            match code {
+                Code::FString(parts) => of_parts(parts, &mut pending),
+                Code::List(items) | Code::Tuple(items) | Code::Set(items) => {
+                    pending.extend(items.iter().map(|item| &item.code));
+                }
+                Code::Dict(entries) => {
+                    pending
+                        .extend(entries.iter().flat_map(|(key, value)| key.iter().chain([value])));
+                }
+                Code::Comprehension(parts) => {
+                    pending.extend(parts.value.iter().chain([&parts.element]));
+                    for Clause { source, conditions, .. } in &parts.clauses {
+                        pending.extend(conditions.iter().chain([source]));
+                    }
+                }
+                Code::Field(inner, _)
+                | Code::Attribute(inner, _)
+                | Code::Unary(_, inner)
+                | Code::Among { value: inner, .. } => pending.push(inner),
+                Code::Subscript(a, b) | Code::Binary(_, a, b) => pending.extend([&**a, b]),
+                Code::Slice(target, parts) => {
+                    pending.extend(parts.iter().flatten().chain([&**target]))
+                }
+                Code::Call(call) => of_call(&call.function, &call.arguments, &mut pending),
+                Code::MethodCall(call) => of_call(&call.receiver, &call.arguments, &mut pending),
+                Code::Get(parts) => {
+                    pending.extend(parts.default.iter().chain([&parts.target]));
+                    if let Key::Computed(key) = &parts.key {
+                        pending.push(key);
+                    }
+                }
+                Code::And(operands) | Code::Or(operands) => pending.extend(operands),
+                Code::Conditional(parts) => pending.extend(&**parts),
+                Code::Compare(first, rest) => {
+                    pending.extend(rest.iter().map(|it| &it.1).chain([&**first]))
+                }
+                Code::Choice(choice) => {
+                    pending.push(&choice.key);
+                    if let Otherwise::Default(default) = &choice.otherwise {
+                        pending.push(default);
+                    }
+                }
+                Code::Lambda(lambda) => {
+                    pending.extend(lambda.defaults.iter().chain([&lambda.body]))
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// `x` for `x or {}`, which has the same fields. Any other code is itself.
     pub(crate) fn without_empty_default(&self) -> &Code {
         match self {

@@ -53,6 +53,8 @@ pub struct Meter {
     /// Whether a filter skips a document that exceeds a limit. It does not after the query itself
     /// has reached one, or was cancelled.
     skips_costly: Cell<bool>,
+    /// Set by the `KeyError` for a field that the lambda names and the document lacks.
+    pub(crate) has_missed_field: Cell<bool>,
 }
 
 impl Default for Meter {
@@ -76,6 +78,7 @@ impl Meter {
             cores: Cores::ONE,
             has_earlier_times: false,
             skips_costly: Cell::new(false),
+            has_missed_field: Cell::new(false),
         }
     }
 

@@ -36,7 +36,10 @@ impl<'a> Context<'a> {
         if let Object::Fields(fields) = target {
             return match fields.get(name) {
                 Some(value) => Ok(Object::of(value)),
-                None => Err(self.key_error(&Object::Str(Text::Borrowed(name)))),
+                None => {
+                    self.meter.has_missed_field.set(true);
+                    Err(self.key_error(&Object::Str(Text::Borrowed(name))))
+                }
             };
         }
         self.subscript(target, &Object::Str(Text::Borrowed(name)))

@@ -6,6 +6,7 @@
 
 use super::group::Grouper;
 use super::join;
+use super::named_fields::Unseen;
 use super::report::Report;
 use super::row::{Row, with_field};
 use super::segment::{Action, Call, End, Joining, Label, Segment};
@@ -13,7 +14,6 @@ use crate::codec::document::Builder;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
 use crate::query::eval::code::FieldName;
-use crate::query::program::Computed;
 use crate::query::spill::{Runs, Sorted, Sorter, key};
 use crate::query::{EvalError, Meter, PyError, id_of};
 use crate::types::{DocumentId, Error, Result};
@@ -47,11 +47,29 @@ struct StepState {
     needed: Option<Vec<FieldName>>,
     /// How many results a join may still return, beyond those that any join may.
     credit: i64,
+    watch: Watch,
+}
+
+/// What the rows of a step have shown.
+#[derive(Default)]
+struct Watch {
+    unseen: Unseen,
+    has_rows: bool,
+}
+
+impl Watch {
+    #[inline]
+    fn look_at(&mut self, row: ValueRef<'_>) {
+        self.has_rows = true;
+        self.unseen.look_at(row);
+    }
 }
 
 /// What the steps share.
 struct Shared {
     report: Report,
+    /// That of the end of the segment.
+    watch: Watch,
     /// Whether the rows come in the order of their places.
     is_in_order: bool,
     /// The position of the row among the results of each `unnest` and `join` so far.
@@ -91,7 +109,12 @@ struct Pass<'p> {
 
 impl Job {
     pub(super) fn new(segment: &Segment, env: &Env) -> Job {
+        let watch = |position: usize| {
+            let unseen = segment.named.as_ref().and_then(|named| named.get(position));
+            Watch { unseen: unseen.cloned().unwrap_or_default(), has_rows: false }
+        };
         let state = |position| StepState {
+            watch: watch(position),
             builder: Builder::default(),
             computed: Builder::default(),
             needed: segment.fields_read_after(position),
@@ -99,12 +122,13 @@ impl Job {
         };
         let shared = Shared {
             report: Report::default(),
+            watch: watch(segment.steps.len()),
             is_in_order: true,
             positions: Vec::new(),
             key: Vec::new(),
             unnested: (0, 0),
             builder: Builder::default(),
-            grouper: Grouper::new(env.sort_memory_bytes()),
+            grouper: Grouper::new(env.sort_memory_bytes(), segment.named.is_some()),
             sorter: Sorter::new(env, segment.limit),
         };
         let steps = (0..segment.steps.len()).map(state).collect();
@@ -144,8 +168,31 @@ impl Job {
         pass.end(row, Some(count)).map_err(|error| segment.end.0.name(error))
     }
 
-    pub(super) fn report(&self) -> &Report {
-        &self.shared.report
+    pub(super) fn report(&self) -> Report {
+        let mut report = self.shared.report.clone();
+        let watches = self.steps.iter().map(|step| &step.watch).chain([&self.shared.watch]);
+        for Watch { unseen, .. } in watches.filter(|it| it.has_rows && it.unseen.step > 0) {
+            report.add_unseen(unseen);
+        }
+        report
+    }
+
+    /// Notes the fields of a document that the filter at the beginning has got, if a query runs it.
+    /// Returns whether the filter names further ones.
+    pub(super) fn note_filtered(&mut self, document: ObjectRef<'_>) -> bool {
+        self.steps[0].watch.look_at(ValueRef::Object(document));
+        self.filter_has_unseen()
+    }
+
+    pub(super) fn filter_has_unseen(&self) -> bool {
+        !self.steps[0].watch.unseen.fields.is_empty()
+    }
+
+    /// Gives up the search for the fields of the filter.
+    pub(super) fn forget_filtered(&mut self) {
+        let Watch { unseen, has_rows } = &mut self.steps[0].watch;
+        unseen.fields.clear();
+        *has_rows = true;
     }
 
     pub(super) fn report_mut(&mut self) -> &mut Report {
@@ -209,6 +256,7 @@ impl Pass<'_> {
             return self.end(row, None).map_err(|error| self.segment.end.0.name(error));
         };
 
+        state.watch.look_at(row.value);
         let mut next = |pass: &mut Self, row: Row<'_>| {
             pass.shared.report.count(label.number, 1);
             pass.run(steps, states, row)
@@ -266,7 +314,7 @@ impl Pass<'_> {
         state: &mut StepState,
         next: &mut Next<'_, Self>,
     ) -> Flow {
-        let Some(list) = present(call.on(row.value, self.meter))? else { return Ok(()) };
+        let Some(list) = call.present(row.value, self.meter)? else { return Ok(()) };
         let list = Row::computed(&list, &mut state.computed)?;
         let ValueRef::Array(list) = list.value else {
             let message = format!("unnest needs a list, not '{}'", list.type_name());
@@ -312,14 +360,16 @@ impl Pass<'_> {
         state: &mut StepState,
         next: &mut Next<'_, Self>,
     ) -> Flow {
-        let key = present(join.key.on(row.value, self.meter))?;
+        let key = join.key.present(row.value, self.meter)?;
         let fields = row.fields()?;
         let matches = key.and_then(|key| {
             self.shared.key.clear();
             join::write_key(&key, &mut self.shared.key);
+            state.watch.unseen.key_kinds |= key.kind();
             join.table.matches(&self.shared.key)
         });
         let matches = matches.unwrap_or_default();
+        state.watch.unseen.has_matched |= !matches.is_empty();
 
         state.credit += JOINED_PER_ROW as i64 - matches.len() as i64;
         if state.credit < 0
@@ -364,6 +414,7 @@ impl Pass<'_> {
     /// Gives a row to the end of the segment. With a `count`, it stands for as many documents.
     #[inline]
     fn end(&mut self, row: Row<'_>, count: Option<u64>) -> Result<()> {
+        self.shared.watch.look_at(row.value);
         match self.record(row, count) {
             Ok(()) => Ok(()),
             Err(Stop::Raised(raised)) => {
@@ -490,16 +541,6 @@ impl From<PyError> for Stop {
 impl From<Error> for Stop {
     fn from(error: Error) -> Stop {
         Stop::Failed(Box::new(error))
-    }
-}
-
-/// The value of a lambda; `None` if it is null or a field is missing.
-#[inline]
-pub(super) fn present(value: Result<Computed<'_>, EvalError>) -> Flow<Option<Computed<'_>>> {
-    match value {
-        Ok(value) => Ok(Some(value).filter(|value| !value.is_null())),
-        Err(EvalError::Raised(raised)) if raised.is_missing_field() => Ok(None),
-        Err(error) => Err(error.into()),
     }
 }
 

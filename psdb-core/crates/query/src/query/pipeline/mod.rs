@@ -19,6 +19,8 @@
 mod group;
 mod job;
 mod join;
+mod named_fields;
+mod notes;
 mod part;
 mod plan;
 mod report;
@@ -29,6 +31,8 @@ mod spec;
 
 pub use group::Reducer;
 pub use join::{JOIN_BYTES, Table};
+pub use named_fields::Unseen;
+pub use notes::{JoinedField, Noting};
 pub use part::PartRun;
 pub use part::ShardPart;
 pub use plan::{Plan, Planned};

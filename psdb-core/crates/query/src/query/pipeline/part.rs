@@ -16,6 +16,7 @@ use super::row::Row;
 use super::segment::{Call, End, Kind, Label, Segment};
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
+use crate::query::execute::index_scan::documents;
 use crate::query::execute::parallel::fold;
 use crate::query::execute::{executor::Found, index_only};
 use crate::query::plan::Plan;
@@ -156,7 +157,7 @@ impl ShardPart {
 
     /// The query for the documents. It has as much of the segment as a query can do.
     fn asked(&self) -> Asked<'_> {
-        let Segment { steps, end, limit, strict } = &self.segment;
+        let Segment { steps, end, limit, strict, .. } = &self.segment;
         let filter = self.segment.filter().map(Call::program);
         let is_alone = steps.len() == usize::from(filter.is_some());
         let (order, limit) = match &end.1 {
@@ -224,7 +225,7 @@ impl ShardPart {
         let begin = || Job::new(segment, env).in_order(plan.plan == Plan::Scan);
         for mut part in fold(source, (&plan, first), meter, begin, push)? {
             runs.join(part.take(segment)?.0);
-            job.report_mut().add(part.report());
+            job.report_mut().add(&part.report());
         }
         Ok(runs)
     }
@@ -248,11 +249,15 @@ impl<S: Source> PartRun<S> {
                 && let Some(found) = stream.next(segment, job.report_mut())?
             {
                 let first = usize::from(segment.filter().is_some());
+                if first == 1 {
+                    job.note_filtered(found.document.root());
+                }
                 job.push((segment, first), row_of(found.document.root()), meter)?;
             }
             let taken = job.take(segment)?;
             self.output = job.merge(segment, taken, meter)?;
             if job.left() == Some(0) || stream.is_finished && stream.waiting.is_empty() {
+                stream.end(segment, job, meter)?;
                 self.stream = None;
             }
         }
@@ -263,8 +268,13 @@ impl<S: Source> PartRun<S> {
         self.stream.is_none() && self.output.is_finished() && self.ready.is_empty()
     }
 
-    pub fn report(&self) -> &Report {
+    pub fn report(&self) -> Report {
         self.job.report()
+    }
+
+    /// Whether its client has asked for [`Report::unseen`].
+    pub fn reports_fields(&self) -> bool {
+        self.segment.named.is_some()
     }
 
     /// About how many bytes it keeps in memory until its next page.
@@ -281,6 +291,26 @@ impl<S: Source> PartRun<S> {
 }
 
 impl<S: Source> Stream<S> {
+    /// Looks for the fields of the filter among the documents that it has refused.
+    fn end(&self, segment: &Segment, job: &mut Job, meter: &Meter) -> Result<()> {
+        let Some(filter) = segment.filter().filter(|_| job.filter_has_unseen()) else {
+            return Ok(());
+        };
+        if job.left() == Some(0) {
+            job.forget_filtered();
+            return Ok(());
+        }
+        let (source, filter) = (self.query.source(), Some(filter.program()));
+        let request = PlanRequest { filter, strict: segment.strict, ..PlanRequest::default() };
+        for document in documents(source, &choose(source, request)?, meter)? {
+            meter.entry()?;
+            if !job.note_filtered(document?.root()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     fn next(&mut self, segment: &Segment, report: &mut Report) -> Result<Option<Found>> {
         // The query has the filter, and the key of a sort. It does not say which of them raised.
         let unknown = Label::default();

@@ -5,10 +5,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::named_fields::named_by;
 use super::segment::{Action, Call, End, Grouping, Joining, Key, Kind, Label, Measure, Segment};
 use super::spec::{Function, Join, PipelineSpec, SortKey, Step, Summary};
 use crate::env::Env;
 use crate::query::bindings::{size_bytes, used_by};
+use crate::query::lambda::value_in;
+use crate::query::syntax::explicit::explicit;
+use crate::query::syntax::known::Known;
 use crate::query::{Lambda, Parameters, PlanTree, Programs, lambda};
 use crate::types::{Error, FieldPath, Result, Value, read_field_path, validate_database_name};
 
@@ -28,7 +32,9 @@ const MAX_NAME_BYTES: usize = 1 << 10;
 #[doc(hidden)]
 pub struct Plan {
     pub steps: VecDeque<(Label, Planned)>,
-    strict: bool,
+    pub strict: bool,
+    /// Whether the shards can say which fields their rows had.
+    pub asks_for_fields: bool,
 }
 
 /// A compiled step. A sample is a shuffle and a limit.
@@ -52,6 +58,8 @@ struct Compiler<'c> {
     bytes: usize,
     /// The only fields that the results have, and the number of the group step that makes them.
     fields: Option<(Vec<String>, u8)>,
+    /// Where the results have times.
+    row: Known,
 }
 
 impl Plan {
@@ -71,8 +79,15 @@ impl Plan {
         // The callers of `Database::group` know nothing of steps.
         let is_named = !steps.iter().any(|it| matches!(it, Step::Group(it) if it.keeps_nulls));
 
-        let mut compiler =
-            Compiler { programs, shared, used: Vec::new(), lambdas: 0, bytes: 0, fields: None };
+        let mut compiler = Compiler {
+            programs,
+            shared,
+            used: Vec::new(),
+            lambdas: 0,
+            bytes: 0,
+            fields: None,
+            row: Known::Data,
+        };
         let mut planned = VecDeque::new();
         for (step, number) in steps.iter().zip(1..) {
             let prefix = if is_named {
@@ -95,7 +110,7 @@ impl Plan {
             }
         }
         shared.check_used(|name| compiler.used.contains(&name))?;
-        Ok(Plan { steps: planned, strict: *strict })
+        Ok(Plan { steps: planned, strict: *strict, asks_for_fields: false })
     }
 
     /// Takes the next steps that run together. A join that looks up can only be the first of them.
@@ -124,7 +139,9 @@ impl Plan {
         let end = end.unwrap_or_else(|| (last(), End::Pass));
         // A group needs all records, however few of its results are needed.
         let limit = if matches!(end.1, End::Group(_)) { None } else { self.needed() };
-        Segment { steps, end, limit, strict: self.strict }
+        let mut segment = Segment { steps, end, limit, strict: self.strict, named: None };
+        segment.named = (self.asks_for_fields || !is_on_shards).then(|| segment.named_fields());
+        segment
     }
 
     /// How many results the next steps need, if they only skip and limit.
@@ -146,10 +163,14 @@ impl Plan {
 impl Compiler<'_> {
     fn step(&mut self, step: &Step, number: u8, env: &Env) -> Result<Planned> {
         let action = match step {
-            Step::Filter(filter) => Action::Filter(self.call(filter)?),
-            Step::Select(value) => Action::Select(self.call(value)?),
-            Step::Set { name, value } => Action::Set(name.clone(), self.call(value)?),
-            Step::Unnest { list, name } => Action::Unnest(name.clone(), self.call(list)?),
+            Step::Filter(filter) => Action::Filter(self.call(filter, false)?.0),
+            Step::Select(value) => Action::Select(self.making(value, None, |value| value)?),
+            Step::Set { name, value } => {
+                Action::Set(name.clone(), self.making(value, Some(name), |value| value)?)
+            }
+            Step::Unnest { list, name } => {
+                Action::Unnest(name.clone(), self.making(list, name.as_deref(), Known::item)?)
+            }
             Step::Join(join) => Action::Join(Box::new(self.join(join)?)),
             Step::Group(summary) => {
                 return Ok(Planned::End(End::Group(self.group(summary, number)?)));
@@ -186,7 +207,23 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    fn call(&mut self, lambda: &Lambda) -> Result<Call> {
+    /// Compiles a lambda from whose value a step makes the field `name`, or else its results.
+    fn making(
+        &mut self,
+        lambda: &Lambda,
+        name: Option<&str>,
+        made: fn(Known) -> Known,
+    ) -> Result<Call> {
+        let (call, value) = self.call(lambda, false)?;
+        self.row = match name {
+            Some(name) => self.row.clone().with_field(name, made(value)),
+            None => made(value),
+        };
+        Ok(call)
+    }
+
+    /// Compiles a lambda, and returns what is known of its values. `is_key` if they are compared.
+    fn call(&mut self, lambda: &Lambda, is_key: bool) -> Result<(Call, Known)> {
         self.lambdas += 1;
         if self.lambdas > MAX_LAMBDAS {
             return Err(refused(format!("the pipeline has more than {MAX_LAMBDAS} lambdas")));
@@ -212,7 +249,14 @@ impl Compiler<'_> {
                 names.join("', '")
             )));
         }
-        Ok(Call { text: lambda.text.clone(), values, program: Some(program) })
+
+        let value = |name: &str| value_in(&values, name);
+        let (changed, known) = explicit(&lambda.text, &value, &self.row, is_key);
+        let program =
+            changed.as_ref().map_or(Ok(program), |it| self.programs.bind(it, &values, &[]))?;
+        let named = named_by(program.code(), lambda.has_defaults);
+        let text = changed.unwrap_or_else(|| lambda.text.clone());
+        Ok((Call { text, values, program: Some(program), named }, known.passed_on()))
     }
 
     fn keys(&mut self, keys: &[SortKey]) -> Result<Vec<Key>> {
@@ -220,7 +264,7 @@ impl Compiler<'_> {
             return Err(refused("there is no key to sort by".into()));
         }
         keys.iter()
-            .map(|it| Ok(Key { call: self.call(&it.key)?, descending: it.descending }))
+            .map(|it| Ok(Key { call: self.call(&it.key, true)?.0, descending: it.descending }))
             .collect()
     }
 
@@ -230,16 +274,18 @@ impl Compiler<'_> {
         if FieldPath::is_lambda(field) {
             return Err(refused("the other side of a join is a field, not a lambda".into()));
         }
-        let key = self.call(key)?;
+        let (key, _) = self.call(key, false)?;
+        self.row = self.row.clone().with_field(name, Known::Data);
 
         let fields = self.fields.take();
-        let read = self.call(&lambda(format!("lambda d: {}", field_of(&read_field_path(field)?))));
+        let read = lambda(format!("lambda d: {}", field_of(&read_field_path(field)?)));
+        let read = self.call(&read, false);
         self.fields = fields;
         Ok(Joining {
             database: database.clone(),
             path: field.clone(),
             key,
-            field: read?,
+            field: read?.0,
             name: name.clone(),
             left: *left,
             others: 0,
@@ -264,8 +310,11 @@ impl Compiler<'_> {
 
         let mut grouping =
             Grouping { keys: Vec::new(), measures: Vec::new(), keeps_nulls: *keeps_nulls };
+        let mut row = Known::Data;
         for (name, key) in keys {
-            grouping.keys.push((name.clone(), self.call(key)?));
+            let (call, known) = self.call(key, true)?;
+            grouping.keys.push((name.clone(), call));
+            row = row.with_field(name, known);
         }
         for (name, function) in aggregates {
             let (kind, value, by) = parts_of(function);
@@ -273,11 +322,18 @@ impl Compiler<'_> {
                 return Err(refused(format!("the percentile '{name}' is not from 0 to 100")));
             }
             let by = if let Kind::Top(_) = kind { self.keys(by)? } else { Vec::new() };
-            let value = value.map(|value| self.call(value)).transpose()?;
+            let is_key = matches!(kind, Kind::Min | Kind::Max | Kind::CountDistinct);
+            let (value, known) = value.map(|value| self.call(value, is_key)).transpose()?.unzip();
+            let known = known.unwrap_or_else(|| self.row.clone());
+            row = match kind {
+                Kind::Min | Kind::Max => row.with_field(name, known),
+                Kind::Collect | Kind::Top(_) => row.with_field(name, Known::list(known)),
+                _ => row,
+            };
             grouping.measures.push(Measure { name: name.clone(), kind, value, by });
         }
 
-        self.fields = Some((Vec::new(), number));
+        (self.fields, self.row) = (Some((Vec::new(), number)), row);
         for name in keys.iter().map(|(name, _)| name).chain(aggregates.iter().map(|(name, _)| name))
         {
             if self.fields.iter().any(|(names, _)| names.contains(name)) {

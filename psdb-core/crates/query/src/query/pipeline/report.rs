@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::named_fields::Unseen;
 use crate::types::DocumentId;
 
 /// The counts of some steps. Those of other steps, and of other shards, can be added.
@@ -19,6 +20,9 @@ pub struct Report {
     /// How many bytes were written to temporary files.
     #[doc(hidden)]
     pub spilled_bytes: u64,
+    /// What each step that has had rows has shown. It travels beside the report, from level 5 on.
+    #[serde(skip)]
+    unseen: Vec<Unseen>,
 }
 
 impl Report {
@@ -36,6 +40,21 @@ impl Report {
     #[doc(hidden)]
     pub fn results_of(&self, step: u8) -> u64 {
         self.results.get(usize::from(step)).copied().unwrap_or(0)
+    }
+
+    #[doc(hidden)]
+    pub fn unseen(&self) -> &[Unseen] {
+        &self.unseen
+    }
+
+    /// Adds what further rows of a step have shown.
+    #[doc(hidden)]
+    pub fn add_unseen(&mut self, more: &Unseen) {
+        let at = self.unseen.partition_point(|known| known.step < more.step);
+        match self.unseen.get_mut(at).filter(|known| known.step == more.step) {
+            Some(known) => known.join(more),
+            None => self.unseen.insert(at, more.clone()),
+        }
     }
 
     /// Whether a skipped document with this id would be the first.
@@ -58,6 +77,7 @@ impl Report {
         self.skipped = self.skipped.saturating_add(later.skipped);
         self.spilled_bytes = self.spilled_bytes.saturating_add(later.spilled_bytes);
         self.first_skipped = self.first_skipped.take().or_else(|| later.first_skipped.clone());
+        later.unseen.iter().for_each(|unseen| self.add_unseen(unseen));
         for (step, results) in (0..=u8::MAX).zip(&later.results) {
             self.count(step, *results);
         }

@@ -7,6 +7,7 @@
 //! ```
 //! Lambdas read rows in the encoding of documents, so a document passes a step without a copy.
 
+use super::named_fields::{LISTS, NUMBERS, OBJECTS, TEXTS, kind_of};
 use crate::codec::document::Builder;
 use crate::codec::{ObjectRef, ValueRef, frame};
 use crate::query::PyError;
@@ -204,6 +205,19 @@ impl Computed<'_> {
     #[inline]
     pub(super) fn is_null(&self) -> bool {
         matches!(self, Computed::Part(ValueRef::Null) | Computed::New(Value::Null, _))
+    }
+
+    /// As [`kind_of`].
+    #[inline]
+    pub(super) fn kind(&self) -> u8 {
+        match self {
+            Computed::Part(value) => kind_of(*value),
+            Computed::New(Value::Null, _) => 0,
+            Computed::New(Value::String(_), _) => TEXTS,
+            Computed::New(Value::Array(_), _) => LISTS,
+            Computed::New(Value::Object(_), _) => OBJECTS,
+            Computed::New(..) => NUMBERS,
+        }
     }
 
     pub(super) fn into_value(self) -> Value {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::job::{Job, Origin, present};
+use super::job::{Job, Origin};
 use super::join::{self, JOIN_BYTES, Table};
 use super::report::Report;
 use super::row::Row;
@@ -68,7 +68,7 @@ impl Runner {
         }
     }
 
-    pub fn report(&self) -> &Report {
+    pub fn report(&self) -> Report {
         self.job.report()
     }
 
@@ -171,7 +171,7 @@ impl Runner {
             self.covered += 1;
             let look = |row: Row<'_>| {
                 // The step evaluates the lambda again, and so gets its error.
-                let Ok(Some(value)) = present(join.key.on(row.value, &self.meter)) else {
+                let Ok(Some(value)) = join.key.present(row.value, &self.meter) else {
                     return self.meter.copied(0);
                 };
                 key.clear();

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::job::Flow;
 use super::join::Table;
+use super::named_fields::{Names, Unseen};
 use super::plan::{MAX_AGGREGATES, MAX_LAMBDAS, MAX_STEPS};
 use super::row::write_identity;
 use crate::codec::{EncodedDocument, ValueRef};
@@ -31,6 +32,10 @@ pub struct Segment {
     /// How many of the first results the following steps need.
     pub limit: Option<u64>,
     pub(super) strict: bool,
+    /// From level 5 on, where the envelope of its request has it: the fields that each step names.
+    /// The groups of `Database::group` then also ignore the order of fields.
+    #[serde(skip)]
+    pub named: Option<Vec<Unseen>>,
 }
 
 /// Names a step in errors and in counts.
@@ -143,6 +148,9 @@ pub struct Call {
     pub(super) values: Vec<Named>,
     #[serde(skip)]
     pub(super) program: Option<Program>,
+    /// The fields that it names. Only the client knows them.
+    #[serde(skip)]
+    pub(super) named: Vec<Names>,
 }
 
 impl Segment {
@@ -171,6 +179,19 @@ impl Segment {
         Ok(())
     }
 
+    /// The fields that each of its steps names.
+    pub(super) fn named_fields(&mut self) -> Vec<Unseen> {
+        let of_step = |(label, action): &(Label, Action)| {
+            Unseen::new(label.number, action.call().named.iter().cloned())
+        };
+        let mut all: Vec<_> = self.steps.iter().map(of_step).collect();
+        if self.end.1 != End::Pass {
+            let calls = self.end.1.calls().into_iter();
+            all.push(Unseen::new(self.end.0.number, calls.flat_map(|call| call.named.clone())));
+        }
+        all
+    }
+
     /// All its lambdas, in the order of their steps.
     pub(super) fn calls(&mut self) -> Vec<&mut Call> {
         let mut calls = Vec::new();
@@ -183,16 +204,7 @@ impl Segment {
                 Action::Join(join) => calls.extend([&mut join.key, &mut join.field]),
             }
         }
-        match &mut self.end.1 {
-            End::Pass | End::Shuffle(_) => {}
-            End::Sort(keys) => calls.extend(keys.iter_mut().map(|key| &mut key.call)),
-            End::Group(group) => {
-                calls.extend(group.keys.iter_mut().map(|(_, call)| call));
-                for Measure { value, by, .. } in &mut group.measures {
-                    calls.extend(value.iter_mut().chain(by.iter_mut().map(|key| &mut key.call)));
-                }
-            }
-        }
+        calls.extend(self.end.1.calls());
         calls
     }
 
@@ -249,6 +261,23 @@ impl Segment {
     }
 }
 
+impl End {
+    fn calls(&mut self) -> Vec<&mut Call> {
+        let mut calls = Vec::new();
+        match self {
+            End::Pass | End::Shuffle(_) => {}
+            End::Sort(keys) => calls.extend(keys.iter_mut().map(|key| &mut key.call)),
+            End::Group(group) => {
+                calls.extend(group.keys.iter_mut().map(|(_, call)| call));
+                for Measure { value, by, .. } in &mut group.measures {
+                    calls.extend(value.iter_mut().chain(by.iter_mut().map(|key| &mut key.call)));
+                }
+            }
+        }
+        calls
+    }
+}
+
 impl Action {
     /// The lambda that gets each result.
     pub(super) fn call(&self) -> &Call {
@@ -289,6 +318,21 @@ impl Call {
         meter: &Meter,
     ) -> Result<Computed<'r>, EvalError> {
         self.program().compute(row, meter)
+    }
+
+    /// Its value; `None` if that is null, or if the row lacks a field that the lambda names.
+    #[inline]
+    pub(super) fn present<'r>(
+        &self,
+        row: ValueRef<'r>,
+        meter: &Meter,
+    ) -> Flow<Option<Computed<'r>>> {
+        meter.has_missed_field.set(false);
+        match self.on(row, meter) {
+            Ok(value) => Ok(Some(value).filter(|value| !value.is_null())),
+            Err(EvalError::Raised(_)) if meter.has_missed_field.get() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Appends the bytes by which its value is grouped.

@@ -13,6 +13,7 @@
 //!
 //! **See also:** `execute::time_order_scan`, which reads such an index in the order of the times.
 
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use super::ranges::{IndexRanges, KeyRange};
@@ -114,7 +115,7 @@ pub(crate) fn valid(time: Option<DateTime>) -> Option<DateTime> {
 /// What the key that begins at `start` of an entry says about its time.
 pub(crate) enum Keyed {
     Time(DateTime),
-    /// It is a text that was cut, or has a zero byte.
+    /// It is a text that was cut, or that only `date.fromisoformat` reads.
     Unsure,
     NoTime,
 }
@@ -124,10 +125,15 @@ impl Keyed {
         let Some((&STRING, rest)) = entry.get(start..).and_then(<[u8]>::split_first) else {
             return Keyed::NoTime;
         };
-        let end = rest.iter().position(|byte| *byte == 0).filter(|at| rest.get(at + 1) == Some(&0));
-        let Some(text) = end.and_then(|end| std::str::from_utf8(&rest[..end]).ok()) else {
+        let Some(end) = rest.windows(2).position(|pair| pair == [0, 0]) else {
             return Keyed::Unsure;
         };
+        // A zero byte is followed by 0xff, which no text has.
+        let text = match std::str::from_utf8(&rest[..end]) {
+            Ok(text) => Cow::Borrowed(text),
+            Err(_) => String::from_utf8_lossy(&rest[..end]).replace("\0\u{fffd}", "\0").into(),
+        };
+        let text = &*text;
         match valid(DateTime::parse(text)) {
             Some(time) => Keyed::Time(time),
             None if reader::read_date(text).is_some() => Keyed::Unsure,

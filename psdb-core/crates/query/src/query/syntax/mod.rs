@@ -4,7 +4,9 @@
 
 pub(super) mod ast;
 pub(super) mod bind;
+pub(super) mod explicit;
 pub(super) mod fixed;
+pub(super) mod known;
 pub(super) mod lexer;
 pub(super) mod literals;
 pub(super) mod now;

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use super::{Best, Extreme, HEAD, Head, Partial, State, ordered};
 use crate::codec::key::NULL;
 use crate::codec::{ValueRef, frame};
-use crate::query::pipeline::job::{Flow, Place, Stop, present};
+use crate::query::pipeline::job::{Flow, Place, Stop};
 use crate::query::pipeline::row::Row;
 use crate::query::pipeline::segment::{Grouping, Kind, Measure};
 use crate::query::program::Computed;
@@ -29,6 +29,8 @@ const STEP_BYTES: usize = 64;
 /// The groups that are in memory.
 pub(in crate::query::pipeline) struct Grouper {
     memory_bytes: usize,
+    /// Whether all shards ignore the order of fields in the keys of `Database::group`.
+    ignores_order: bool,
     bytes: usize,
     /// The position of each group among the heads, by its keys.
     positions: HashMap<Box<[u8]>, usize>,
@@ -54,9 +56,10 @@ enum Number {
 }
 
 impl Grouper {
-    pub(in crate::query::pipeline) fn new(memory_bytes: usize) -> Grouper {
+    pub(in crate::query::pipeline) fn new(memory_bytes: usize, ignores_order: bool) -> Grouper {
         Grouper {
             memory_bytes,
+            ignores_order,
             bytes: 0,
             positions: HashMap::new(),
             heads: Vec::new(),
@@ -76,8 +79,7 @@ impl Grouper {
     ) -> Flow {
         self.key.clear();
         for (_, call) in &grouping.keys {
-            // `Database::group` promises the sort order, in which the order of fields counts.
-            if grouping.keeps_nulls {
+            if grouping.keeps_nulls && !self.ignores_order {
                 call.write_key(row.value, meter, &mut self.key)?;
             } else {
                 call.write_identity(row.value, meter, &mut self.key)?;
@@ -222,8 +224,8 @@ impl<'a> Adding<'a> {
         let Some(call) = &self.measure.value else {
             return Ok(Some(Computed::Part(self.row.value)));
         };
-        let value = call.on(self.row.value, self.meter);
-        if self.keeps_nulls { Ok(Some(value?)) } else { present(value) }
+        let (row, meter) = (self.row.value, self.meter);
+        if self.keeps_nulls { Ok(Some(call.on(row, meter)?)) } else { call.present(row, meter) }
     }
 
     /// Returns the exception that adding the row would raise.
@@ -304,7 +306,9 @@ impl<'a> Adding<'a> {
             let begin = key.len();
             match sort.call.program().part_of(self.row.value) {
                 Some(field) => key::of_ref(field, key),
-                None => present(sort.call.on(self.row.value, self.meter))?
+                None => sort
+                    .call
+                    .present(self.row.value, self.meter)?
                     .unwrap_or(Computed::Part(ValueRef::Null))
                     .write_key(key),
             }
