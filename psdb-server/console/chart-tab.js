@@ -12,7 +12,7 @@ import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
 import { filterWarning, literal, operand, source } from "./lambda.js";
 import { loader } from "./loading.js";
-import { emptyState, skippedNotice } from "./notices.js";
+import { emptyState, notice, skippedNotice } from "./notices.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
 import { inlineValue } from "./value-view.js";
 
@@ -191,10 +191,12 @@ function suggestions({ fields }) {
  * @param {Chart} chart
  * @param {Results} answer
  */
-function render(database, chart, { results, skipped }) {
+function render(database, chart, { results, skipped, note }) {
+  const notes = note?.split("\n") ?? [];
+  const warnings = [skippedNotice(skipped), ...notes.map((it) => notice("warning", it))];
   if (!results.length)
     return [
-      skippedNotice(skipped),
+      ...warnings,
       emptyState(
         "chart",
         "No groups",
@@ -239,7 +241,7 @@ function render(database, chart, { results, skipped }) {
     "quiet",
   );
   return [
-    skippedNotice(skipped),
+    ...warnings,
     h(
       "section",
       "card chart",

@@ -4,6 +4,8 @@ import { cutOff, databasePath, send } from "./api.js";
 import { labelled, select } from "./controls.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
+import { counted } from "./format.js";
+import { lateNotice, notice } from "./notices.js";
 
 /** @import { Query } from "./messages.js" */
 
@@ -24,7 +26,7 @@ export function askDownload(database, query) {
 
   ask({ title: "Download results", content, verb: "Download" }, async (signal) => {
     const format = formats.value;
-    const body = { query, format, for_spreadsheets: format === "csv" };
+    const body = { query, format, for_spreadsheets: format === "csv", skipped_first: true };
     try {
       const response = await send("POST", `${databasePath(database)}/export?timeout=1h`, {
         body,
@@ -32,6 +34,11 @@ export function askDownload(database, query) {
         headers: { Accept: "*/*" },
       });
       saveFile(`${database}.${format}`, await response.blob().catch(cutOff));
+      const skipped = Number(response.headers.get("X-Skipped-Documents"));
+      if (skipped) {
+        const text = `The file lacks ${counted(skipped, "document")} on which a lambda raised`;
+        lateNotice(notice("warning", text));
+      }
     } catch (error) {
       if (!signal.aborted) throw error;
     }

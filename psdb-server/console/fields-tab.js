@@ -3,7 +3,7 @@
 import { badge, meter, table } from "./controls.js";
 import { h } from "./dom.js";
 import { counted, number, shorten } from "./format.js";
-import { access } from "./lambda.js";
+import { lenientAccess } from "./lambda.js";
 import { loader } from "./loading.js";
 import { emptyState } from "./notices.js";
 import { databaseLink } from "./router.js";
@@ -42,7 +42,7 @@ export function fieldName({ path }) {
  */
 export function chartParams({ path, types }) {
   if (path.includes("[]") || types[0] === "object") return undefined;
-  return { group: access(path), each: types[0] === "array" ? "1" : "" };
+  return { group: lenientAccess(path), each: types[0] === "array" ? "1" : "" };
 }
 
 /**

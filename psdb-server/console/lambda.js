@@ -90,3 +90,15 @@ export function literal(value) {
 export function access(path, variable = "d") {
   return variable + path.map((name) => `[${literal(name)}]`).join("");
 }
+
+/**
+ * As `access`, but a path through a missing or null parent is null.
+ * @param {string[]} path
+ */
+export function lenientAccess([first, ...rest]) {
+  if (!rest.length) return access([first]);
+  return rest.reduce(
+    (parent, name) => `(${parent} or {}).get(${literal(name)})`,
+    `d.get(${literal(first)})`,
+  );
+}

@@ -16,7 +16,8 @@
  *   has_more_fields: boolean }} Description
  * @typedef {{ count: number, first_id: string, first_error: string }} Skipped
  * @typedef {{ filter?: string, select?: string, order?: { key: string, descending: boolean } }} Query
- * @typedef {{ results: Json[], skipped?: Skipped, next_page_token?: string }} Results
+ * @typedef {{ results: Json[], skipped?: Skipped, note?: string,
+ *   next_page_token?: string }} Results
  * @typedef {{ step: string, text: string, inputs?: PlanStep[], advice?: string,
  *   advised_field?: string, estimated_documents?: number, documents_read?: number,
  *   results?: number, skipped?: number }} PlanStep

@@ -176,8 +176,14 @@ impl SharedDirectory {
         Some(Error::DirectoryInUse { path })
     }
 
-    /// Creates the socket, in place of one that a killed owner has left.
+    /// Creates the socket, in place of one that a killed owner has left. It replaces no other file.
     pub(super) fn listen(&self, lock: Lock) -> io::Result<(UnixListener, SocketFile)> {
+        for name in [SOCKET, UNFINISHED_SOCKET] {
+            let found = statat(&self.handle, name, AtFlags::SYMLINK_NOFOLLOW);
+            if found.is_ok_and(|it| FileType::from_raw_mode(it.st_mode) != FileType::Socket) {
+                return Err(no_socket(name));
+            }
+        }
         let disk = self.env.disk();
         let unfinished = self.path.join(UNFINISHED_SOCKET);
         let _missing = disk.remove(&unfinished);

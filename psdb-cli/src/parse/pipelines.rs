@@ -67,8 +67,6 @@ struct Reader<'a> {
     words: Words<'a>,
     /// The texts of the lambdas so far.
     lambdas: Vec<String>,
-    /// The fields that a `left join` may have set to null.
-    optional: Vec<String>,
 }
 
 /// A lambda, and the last name of the field if it was written as one.
@@ -87,7 +85,7 @@ struct Column<T> {
 
 impl<'a> Reader<'a> {
     fn new(tokens: Tokens<'a>) -> Reader<'a> {
-        Reader { words: Words::new(tokens, "from"), lambdas: Vec::new(), optional: Vec::new() }
+        Reader { words: Words::new(tokens, "from"), lambdas: Vec::new() }
     }
 
     fn pipeline(&mut self) -> Parsed<Pipeline> {
@@ -137,9 +135,7 @@ impl<'a> Reader<'a> {
             "join" => Step::Join(self.join()?),
             "left" => {
                 self.words.need("join")?;
-                let join = self.join()?.left();
-                self.optional.push(join.name.clone());
-                Step::Join(join)
+                Step::Join(self.join()?.left())
             }
             "group" => Step::Group(self.group()?),
             "sort" => Step::Sort(self.order(&[])?),
@@ -297,8 +293,8 @@ impl<'a> Reader<'a> {
                 ));
             }
             let mut names = names_of(text)?;
-            let is_optional = names.first().is_some_and(|name| self.optional.contains(name));
-            (reading(&names, is_optional), names.pop())
+            let reading = Lambda::of_path(&FieldPath::parse(text)?);
+            (reading.into_text(), names.pop())
         };
         self.lambdas.push(text.clone());
         Ok(Operand { lambda: text.into(), field })
@@ -370,22 +366,6 @@ fn names_of(text: &str) -> Parsed<Vec<String>> {
              {ODD_NAME}"
         )),
     }
-}
-
-/// The lambda that returns a field, or `None` where it is missing. The planner knows this form as
-/// a field, unless the first name `is_optional`: then its value may be null too.
-fn reading(names: &[String], is_optional: bool) -> String {
-    let is_optional = is_optional && names.len() > 1;
-    let get = |(at, name): (usize, &String)| {
-        let end = match at {
-            _ if at + 1 == names.len() => ")",
-            0 if is_optional => ") or {})",
-            _ => ", {})",
-        };
-        format!(".get({}{end}", string(name))
-    };
-    let calls: Vec<String> = names.iter().enumerate().map(get).collect();
-    format!("lambda d: {}d{}", if is_optional { "(" } else { "" }, calls.concat())
 }
 
 /// A JSON string is a string of Python too.

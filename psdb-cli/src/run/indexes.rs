@@ -59,6 +59,11 @@ impl Runner {
     /// Says what is doubtful about the fields of a new index.
     async fn note_index_fields(&mut self, fields: &[String]) {
         self.warn_of_lambdas(fields);
+        if let Some(documents) = self.committed_documents()
+            && let Some(note) = documents.database().index_note(fields).await
+        {
+            self.output.note(&format!("warning: {}", crate::output::controls::one_line(&note)));
+        }
         self.note_misspelt_field(fields).await;
     }
 

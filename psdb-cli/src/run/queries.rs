@@ -24,6 +24,8 @@ struct Found {
     results: u64,
     skipped: SkippedDocuments,
     age: Duration,
+    /// Those of a pipeline.
+    notes: Vec<String>,
 }
 
 impl Runner {
@@ -53,7 +55,7 @@ impl Runner {
 
     pub(super) async fn count(&mut self, query: QuerySpec) -> Done {
         let Stale { value, age } = self.documents()?.count(query).await?;
-        let found = Found { results: value.count, skipped: value.skipped, age };
+        let found = Found { results: value.count, skipped: value.skipped, age, notes: Vec::new() };
         let mut fields = vec![("count", value.count.into())];
         fields.extend(self.fields_of(&found));
         self.output.answer("count", &value.count.to_string(), fields)?;
@@ -69,7 +71,12 @@ impl Runner {
         {
             self.output.push(&mut list, group.key.to_json())?;
         }
-        let found = Found { results: list.count(), skipped: groups.skipped(), age: groups.age() };
+        let found = Found {
+            results: list.count(),
+            skipped: groups.skipped(),
+            age: groups.age(),
+            notes: Vec::new(),
+        };
         self.finish("distinct", "values", list, found).await
     }
 
@@ -82,7 +89,12 @@ impl Runner {
             let json = group_json(&group, names);
             self.output.push_row(&mut list, json, || group_text(&group, names))?;
         }
-        let found = Found { results: list.count(), skipped: groups.skipped(), age: groups.age() };
+        let found = Found {
+            results: list.count(),
+            skipped: groups.skipped(),
+            age: groups.age(),
+            notes: Vec::new(),
+        };
         self.finish("group", "groups", list, found).await
     }
 
@@ -136,7 +148,12 @@ impl Runner {
         {
             self.output.push(&mut list, row.to_json())?;
         }
-        let found = Found { results: list.count(), skipped: rows.skipped(), age: rows.age() };
+        let found = Found {
+            results: list.count(),
+            skipped: rows.skipped(),
+            age: rows.age(),
+            notes: rows.notes().to_vec(),
+        };
         self.finish(command, name, list, found).await
     }
 
@@ -149,7 +166,7 @@ impl Runner {
             self.output.push(&mut list, row.to_json())?;
         }
 
-        let found = Found { results: list.count(), skipped: page.skipped, age };
+        let found = Found { results: list.count(), skipped: page.skipped, age, notes: Vec::new() };
         let mut fields = self.fields_of(&found);
         fields.push(("next_page_token", page.next_token.as_ref().map_or(Json::Null, Json::text)));
         self.output.finish(command, "documents", list, fields)?;
@@ -177,12 +194,18 @@ impl Runner {
         let mut fields =
             if self.lambdas.is_empty() { Vec::new() } else { skipped_fields(&found.skipped) };
         fields.extend(self.age_field(found.age));
+        if !found.notes.is_empty() {
+            fields.push(("note", Json::text(found.notes.join("\n"))));
+        }
         fields
     }
 
     async fn notes_of(&mut self, found: &Found) {
         self.note_age(found.age);
         self.note_skipped(&found.skipped);
+        for note in &found.notes {
+            self.note_beside_json(&format!("note: {}", one_line(note)));
+        }
         self.note_unknown_field(Doubt::after(found.results, &found.skipped)).await;
     }
 }

@@ -140,7 +140,8 @@ impl DatabaseService for Api {
         let created = creation.await.map_err(|error| fields::failed_index(&error, &indexed))?;
         let (unique, only_if) = (request.unique, request.only_if);
         let index = Some(v1::Index { unique, only_if, ..database::from_index_info(&created) });
-        Ok(Response::new(v1::CreateIndexResponse { index }))
+        let note = client.database(&request.database).index_note(&indexed).await;
+        Ok(Response::new(v1::CreateIndexResponse { index, note }))
     }
 
     async fn list_indexes(

@@ -135,6 +135,7 @@ impl StreamedResults for Encoded {
 
     fn message(&mut self, results: Vec<Bytes>, _is_last: bool) -> Self::Message {
         let skipped = Some(from_skipped(&self.0.skipped()));
-        v1::RunPipelineResponse { results, skipped, age_millis: millis(self.0.age()) }
+        let note = Some(self.0.notes().join("\n")).filter(|note| !note.is_empty());
+        v1::RunPipelineResponse { results, skipped, note, age_millis: millis(self.0.age()) }
     }
 }

@@ -181,7 +181,8 @@ pub(super) fn matching(
     Ok(QuerySpec {
         filter: filter.map(lambda),
         descending: order.as_ref().is_some_and(|order| order.descending),
-        sort: order.map(|order| lambda(order.key)),
+        // An order without a key is that of the ids.
+        sort: order.filter(|it| !(it.descending && it.key.is_empty())).map(|it| lambda(it.key)),
         parameters: parameters::read(parameters)?,
         ..QuerySpec::default()
     })

@@ -7,10 +7,10 @@
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Buf as _, Bytes};
-use futures_util::stream::{iter, try_unfold, unfold};
+use futures_util::stream::{iter, unfold};
 use futures_util::{FutureExt as _, StreamExt as _};
-use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, ETAG};
-use http::{HeaderMap, HeaderValue, StatusCode, Version};
+use http::header::{CONTENT_TYPE, ETAG};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use psdb::Error;
@@ -25,7 +25,7 @@ use super::request::{HttpCall, PREFIX_BYTES};
 use super::routes::HttpRoute;
 use super::schema::MessageSchema;
 use super::tags::Tag;
-use super::{JSON, NDJSON, feed, to_json};
+use super::{JSON, NDJSON, feed, file, to_json};
 
 /// The most bytes of several messages that are sent in one piece.
 const GATHERED_BYTES: usize = 16 << 20;
@@ -44,7 +44,7 @@ pub(super) async fn translate(
         }
         (Err(status), _) => Err(status),
         (_, Operation::Watch) => Ok(feed::answer(&asked, messages)),
-        (_, Operation::Export) => file(&asked, messages).await,
+        (_, Operation::Export) => file::answer(&asked, messages).await,
         _ if !asked.route.method.streams => single(&asked, messages).await,
         _ if asked.wants_object => gathered(&asked, messages).await,
         _ => Ok(Lines::new(asked.route, messages).answer().await),
@@ -183,7 +183,12 @@ async fn gathered(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Res
 }
 
 /// Adds a part to an answer that leaves in one piece, or refuses it with this advice.
-fn gather(asked: &HttpCall, part: &[u8], all: &mut Vec<u8>, advice: &str) -> Result<(), Status> {
+pub(super) fn gather(
+    asked: &HttpCall,
+    part: &[u8],
+    all: &mut Vec<u8>,
+    advice: &str,
+) -> Result<(), Status> {
     if all.len() + part.len() > GATHERED_BYTES {
         let limit = format!("the results have over {GATHERED_BYTES} bytes; {advice}");
         return Err(status::from_error(&Error::QueryLimit { limit }));
@@ -255,25 +260,4 @@ impl Lines {
         }
         part
     }
-}
-
-/// The bytes of an export. An error after the first ones breaks off the answer.
-async fn file(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Response, Status> {
-    let data = |message| decode::<v1::ExportFileResponse>(message).data;
-    let first: v1::ExportFileResponse = decode(messages.next().await?.unwrap_or_default());
-    let body = if asked.version == Version::HTTP_10 {
-        // Without chunks, only its length tells a whole file from a part.
-        let mut all = Vec::from(first.data);
-        while let Some(message) = messages.next().await? {
-            gather(asked, &data(message), &mut all, "use HTTP/1.1, also in a proxy")?;
-        }
-        Body::from(all)
-    } else {
-        let rest = try_unfold(messages, move |mut messages| async move {
-            Ok::<_, Status>(messages.next().await?.map(|message| (data(message), messages)))
-        });
-        Body::from_stream(iter([Ok(first.data)]).chain(rest))
-    };
-    let headers = [(CONTENT_TYPE, &*first.content_type), (CONTENT_DISPOSITION, "attachment")];
-    Ok((headers, body).into_response())
 }

@@ -17,6 +17,7 @@ mod answer;
 mod body;
 mod failure;
 mod feed;
+mod file;
 mod json;
 mod openapi;
 mod request;

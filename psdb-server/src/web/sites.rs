@@ -140,7 +140,7 @@ pub(super) fn preflight(asked: &HeaderMap) -> HeaderMap {
 
 /// Lets a guest read an answer.
 pub(super) fn share(headers: &mut HeaderMap, origin: HeaderValue) {
-    let exposed = HeaderValue::from_static("ETag, Retry-After, X-Request-Id");
+    let exposed = HeaderValue::from_static("ETag, Retry-After, X-Request-Id, X-Skipped-Documents");
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("Origin"));

@@ -198,7 +198,9 @@ impl<'a> Export<'a> {
             }
         }
         let Results { rows, .. } = results;
-        Ok(ExportSummary { skipped: rows.skipped(), age: rows.age(), ..writer.finish()? })
+        let mut summary = writer.finish()?;
+        summary.notes.extend_from_slice(rows.notes());
+        Ok(ExportSummary { skipped: rows.skipped(), age: rows.age(), ..summary })
     }
 
     /// Also lets the caller drop the export: results that come from a file never make it wait.

@@ -3,8 +3,12 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use psdb::files::{Export, ExportOptions, Form};
+use bytes::Bytes;
+use psdb::files::{Export, ExportOptions, FileError, Form};
+use psdb::operations::{Documents, QuerySpec};
 use psdb::proto::v1;
+use psdb::protocol::SkippedDocuments;
+use psdb::wire::document::from_skipped;
 use psdb::wire::methods::Targeted as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -29,7 +33,8 @@ pub(super) async fn begin(
     let mut needs = Needs::default();
     needs.add(request.get_ref().target());
 
-    let v1::ExportFileRequest { query, format, for_spreadsheets } = request.into_inner();
+    let v1::ExportFileRequest { query, format, for_spreadsheets, skipped_first } =
+        request.into_inner();
     let query = query.unwrap_or_default();
     if query.page_size > 0 || !query.page_token.is_empty() {
         return Err(failed_in(&refused("an export has no pages"), "query.page_size"));
@@ -52,15 +57,41 @@ pub(super) async fn begin(
     let (sender, sent) = mpsc::channel(1);
     let work = async move {
         let _held = (turn, scope);
-        let export = Export::of(&documents).query(query).options(options);
-        let outlet = Outlet { sender: &sender, content_type, part: Vec::new() };
-        let failure = tokio::select! {
-            done = export.to_writer(outlet) => done.err(),
-            () = sender.closed() => None,
+        let export = async {
+            let skipped = if skipped_first { skipped_by(&documents, &query).await? } else { None };
+            let export = Export::of(&documents).query(query).options(options);
+            let outlet = Outlet { sender: &sender, content_type, part: Vec::new(), skipped };
+            Ok(reported(&export.to_writer(outlet).await?.skipped))
         };
-        failure.into_iter().map(|cause| Err(fields.status(&error_of(cause)))).collect()
+        let last = tokio::select! {
+            done = export => done,
+            () = sender.closed() => Ok(None),
+        };
+        let message = |skipped| {
+            let (data, content_type) = (Bytes::new(), content_type.into());
+            v1::ExportFileResponse { data, content_type, skipped: Some(skipped) }
+        };
+        let last = last.map_err(|cause: FileError| fields.status(&error_of(cause)));
+        last.map(|skipped| skipped.map(message)).transpose().into_iter().collect()
     };
     Ok(permit.guard(needs, stream_of(sent, work)))
+}
+
+/// Runs a query only to count the documents that it skips.
+async fn skipped_by(
+    documents: &Documents,
+    query: &QuerySpec,
+) -> psdb::Result<Option<v1::SkippedDocuments>> {
+    if query.filter.is_none() && query.sort.is_none() && query.select.is_none() {
+        return Ok(None);
+    }
+    let mut rows = documents.find(query.clone()).await?;
+    while rows.next().await?.is_some() {}
+    Ok(reported(&rows.skipped()))
+}
+
+fn reported(skipped: &SkippedDocuments) -> Option<v1::SkippedDocuments> {
+    (skipped.count > 0).then(|| from_skipped(skipped))
 }
 
 /// Cuts what is written into messages.
@@ -68,6 +99,8 @@ struct Outlet<'s> {
     sender: &'s mpsc::Sender<v1::ExportFileResponse>,
     content_type: &'static str,
     part: Vec<u8>,
+    /// For the first message.
+    skipped: Option<v1::SkippedDocuments>,
 }
 
 impl Write for Outlet<'_> {
@@ -82,6 +115,7 @@ impl Write for Outlet<'_> {
         let message = v1::ExportFileResponse {
             data: std::mem::take(&mut self.part).into(),
             content_type: self.content_type.into(),
+            skipped: self.skipped.take(),
         };
         let sent = self.sender.send_timeout(message, READER_TIMEOUT);
         let sent = tokio::task::block_in_place(|| Handle::current().block_on(sent));
