@@ -85,6 +85,7 @@ impl Databases {
             .call(py, async move |it| Ok(it.database(&name).set_deny_full_scan(deny).await?.into()))
     }
 
+    /// Returns the index, and a note or `None`.
     fn create_index(
         &self,
         py: Python<'_>,
@@ -96,8 +97,8 @@ impl Databases {
         background: bool,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
-            let mut create =
-                client.database(&database).create_index_on(texts(fields)?).exact_outcome();
+            let (database, fields) = (client.database(&database), texts(fields)?);
+            let mut create = database.create_index_on(fields.clone()).exact_outcome();
             if let Some(name) = name {
                 create = create.name(name);
             }
@@ -107,7 +108,8 @@ impl Databases {
             if unique {
                 create = create.unique();
             }
-            index(&if background { create.background() } else { create }.await?, None)
+            let created = if background { create.background() } else { create }.await?;
+            Ok(Reply::List(vec![index(&created, None)?, data!(database.index_note(&fields).await)]))
         })
     }
 

@@ -15,6 +15,10 @@ use crate::reply::{Reply, data};
 use crate::rows::{Rows, Source};
 use crate::specs::{Query, Steps, Write};
 
+/// A batch of a stream ends with this many documents, or with the one that brings it to these bytes.
+const BATCH_DOCUMENTS: usize = 8_000;
+const BATCH_BYTES: usize = 4 << 20;
+
 #[pyclass(frozen, module = "psdb._native")]
 pub(crate) struct Documents {
     client: Client,
@@ -50,6 +54,31 @@ impl Documents {
                 ids(it.insert_each(&texts).await?)
             }
         })
+    }
+
+    /// Inserts the next documents of an iterator, of which `taken` were read before. Returns `None`
+    /// if it has no more.
+    fn insert_next(
+        &self,
+        py: Python<'_>,
+        documents: &Bound<'_, PyAny>,
+        taken: usize,
+    ) -> PyResult<Option<Call>> {
+        let (mut texts, mut bytes) = (Vec::new(), 0);
+        let mut documents = documents.try_iter()?;
+        while texts.len() < BATCH_DOCUMENTS
+            && bytes < BATCH_BYTES
+            && let Some(document) = documents.next()
+        {
+            py.check_signals()?;
+            let text = Json::read(&document?, Some(taken + texts.len()))?.0;
+            bytes += text.len();
+            texts.push(Bytes::from(text));
+        }
+        let has_any = !texts.is_empty();
+        has_any
+            .then(|| self.call(py, async move |it| ids(it.insert_each(&texts).await?)))
+            .transpose()
     }
 
     /// The names in the path of the expiry, if the client knows of one. It makes no request.

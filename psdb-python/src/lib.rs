@@ -33,6 +33,7 @@ mod input;
 mod locks;
 mod mutex;
 mod names;
+mod paths;
 mod process;
 mod reply;
 mod rows;
@@ -70,6 +71,8 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(files::prune_backups, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;
+    module.add_function(wrap_pyfunction!(paths::path_names, module)?)?;
+    module.add_function(wrap_pyfunction!(paths::path_texts, module)?)?;
     #[cfg(debug_assertions)]
     module.add_function(wrap_pyfunction!(call::planted_panic, module)?)?;
     Ok(())

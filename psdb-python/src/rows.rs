@@ -38,7 +38,7 @@ struct Rest {
 
 #[pymethods]
 impl Rows {
-    /// Returns the next results, whether more may follow, and the skipped documents.
+    /// Returns the next results, whether more may follow, the skipped documents, and notes.
     fn fetch(&self, py: Python<'_>) -> PyResult<Call> {
         let (process, rest) = self.rest.get(py, "this query")?;
         self.client.check_open(py)?;
@@ -46,20 +46,21 @@ impl Rows {
         Ok(Call::new(process, async move {
             let mut rest = rest.lock().await;
             let (batch, has_more) = rest.batch().await?;
-            Ok(Reply::List(vec![batch, Reply::Value(has_more.into()), rest.rows.skipped()]))
+            let (skipped, notes) = rest.rows.remarks();
+            Ok(Reply::List(vec![batch, Reply::Value(has_more.into()), skipped, notes]))
         }))
     }
 }
 
 impl Rows {
-    /// Returns the first results, the `Rows` of the others or `None`, and the skipped documents.
+    /// As `fetch`, with the `Rows` of the further results or `None` in second place.
     pub(crate) async fn first(process: Process, client: Client, rows: Source) -> Answer {
         let mut rest = Rest { rows, error: None };
         let (batch, has_more) = rest.batch().await?;
-        let skipped = rest.rows.skipped();
+        let (skipped, notes) = rest.rows.remarks();
         let more =
             has_more.then(|| Rows { client, rest: process.local(Arc::new(Mutex::new(rest))) });
-        Ok(Reply::List(vec![batch, more.map_or(Reply::NONE, Reply::object), skipped]))
+        Ok(Reply::List(vec![batch, more.map_or(Reply::NONE, Reply::object), skipped, notes]))
     }
 }
 
@@ -110,10 +111,14 @@ impl Source {
         })
     }
 
-    fn skipped(&self) -> Reply {
+    /// The skipped documents, and the notes.
+    fn remarks(&self) -> (Reply, Reply) {
         match self {
-            Source::Query(rows) => rows.skipped().into(),
-            Source::History(_) => Reply::NONE,
+            Source::Query(rows) => {
+                let notes = rows.notes().iter().map(|note| note.as_str().into());
+                (rows.skipped().into(), Reply::List(notes.collect()))
+            }
+            Source::History(_) => (Reply::NONE, Reply::List(Vec::new())),
         }
     }
 }

@@ -5,12 +5,13 @@ use psdb::query::pipeline::{Function, Join, SortKey, Step, Summary};
 use psdb::query::{Lambda, Parameters, lambda};
 use psdb::{Result, Value};
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
+use pyo3::types::{PyString, PyTuple};
 
 use crate::failure::{OrRaise as _, refused};
 use crate::input::{Json, Plain};
 
-/// The text of a lambda, and a dict with the values of its parameters.
+/// The text of a lambda, and a dict with the values of its parameters. A text with the attribute
+/// `has_defaults` reads fields that its model allows to be missing.
 pub(crate) struct Text(pub(crate) Lambda);
 
 /// Filter, sort, descending, skip, limit, select, strict, parameters.
@@ -29,8 +30,12 @@ impl<'py> FromPyObject<'_, 'py> for Text {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Text> {
-        let (text, values): (String, Plain) = object.extract()?;
-        Ok(Text(named(values).fold(lambda(text), |it, (name, value)| it.bind(&name, &value))))
+        let (text, values): (Bound<'_, PyString>, Plain) = object.extract()?;
+        let has_defaults =
+            !text.is_exact_instance_of::<PyString>() && text.hasattr("has_defaults")?;
+        let text = lambda(text.extract::<String>()?);
+        let text = if has_defaults { text.with_defaults() } else { text };
+        Ok(Text(named(values).fold(text, |it, (name, value)| it.bind(&name, &value))))
     }
 }
 

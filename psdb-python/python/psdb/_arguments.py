@@ -1,16 +1,16 @@
 """The types of arguments, and how lambdas, fields, queries and changes reach the native module."""
 
-import json
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from os import PathLike
-from typing import Any, Literal, TypeAlias, TypeVar
+from typing import Any, Literal, TypeAlias, TypeVar, cast
 from uuid import UUID
 
 from ._errors import InvalidArgument, InvalidQuery, InvalidValue
 from ._events import EVENT_ZONE
-from ._lambdas import translate
-from ._models import reader, stored_path
+from ._lambdas import Argument, Purpose, read_path, translate, translate_step
+from ._models import reader
+from ._names import stored_path, with_stored_names
 from ._native import stored
 from ._values import OWN_TIMES, own_time_text
 
@@ -42,13 +42,13 @@ _OWN_FIELDS = {"_id": str(UUID(int=0)), "_version": 1} | dict.fromkeys(
 )
 
 
-def condition(function: Lambda[Any], model: type | None, taken: Container[str] | None) -> Text:
+def condition(function: Lambda[Any], model: Argument, taken: Container[str] | None) -> Text:
     """Translates a filter. `taken` has the names of the parameters of the whole request."""
     if not callable(function) and not (isinstance(function, str) and "lambda" in function):
         what = repr(function[:40]) if isinstance(function, str) else f"a {type(function).__name__}"
         example = 'lambda d: d["year"] == 1979'
         raise InvalidQuery(f"{what} is no lambda; write one like {example}, or get(id) for an id")
-    return translate(function, model, taken or (), "condition")
+    return translate_step(function, model, taken or (), "condition")[0]
 
 
 def feed_filter(function: Lambda[Any], model: type | None, parameters: Parameters) -> Text:
@@ -57,19 +57,31 @@ def feed_filter(function: Lambda[Any], model: type | None, parameters: Parameter
     return text, {**(parameters or {}), **(values or {})}
 
 
-def value(key: Lambda[Any], model: type | None, taken: Container[str] | None = None) -> Text:
-    """Translates a lambda, or the path of a field, which is None where it is missing."""
+def value(
+    key: Lambda[Any], model: Argument, taken: Container[str] | None, purpose: Purpose = "value"
+) -> tuple[Text, Argument]:
+    """Translates a lambda, or the path of a field, which is None where it is missing.
+
+    Also returns what a further step knows about its result.
+    """
     if isinstance(key, list | tuple):
         raise InvalidQuery("for several keys, write a lambda that returns a tuple, or a pipeline")
     if not isinstance(key, str) or is_lambda(key):
-        return translate(key, model, taken or ())
+        return translate_step(key, model, taken or (), purpose)
     if key.startswith("-"):
         raise InvalidQuery(f"{key!r} is no field; write descending=True or psdb.descending(...)")
+    return read_path((key,), False, model, taken or (), purpose)
 
-    names = stored_path(model, key).split(".")
-    *parents, last = (json.dumps(name, ensure_ascii=False) for name in names)
-    path = "".join(f".get({name}, {{}})" for name in parents)
-    return f"lambda d: d{path}.get({last})", None
+
+def selection(
+    fields: Lambda[Any] | Sequence[str], model: Argument, taken: Container[str] | None
+) -> tuple[Text, Argument]:
+    """As `value`. For a list of paths the result is a dict with these paths as keys."""
+    if not isinstance(fields, list | tuple):
+        return value(cast("Lambda[Any]", fields), model, taken)
+    if not fields or not all(isinstance(it, str) and not is_lambda(it) for it in fields):
+        raise InvalidQuery("select takes one lambda, or the paths of one or more fields")
+    return read_path(tuple(fields), True, model, taken or (), "value")
 
 
 def is_lambda(key: str) -> bool:
@@ -82,7 +94,7 @@ def index_fields(key: IndexKey[Any], model: type | None) -> list[Text]:
     return [
         (stored_path(model, field), None)
         if isinstance(field, str) and not is_lambda(field)
-        else translate(field, model, lasting=True)
+        else translate(field, model, (), "index", lasting=True)
         for field in (key if isinstance(key, tuple | list) else [key])
     ]
 
@@ -99,7 +111,7 @@ def document(given: object, model: type | None) -> object:
         raise InvalidValue(f"a document is a dict or a model, not {type(given).__name__}; {advice}")
     if model is None:
         return given
-    fields = stored(given)
+    fields = stored(with_stored_names(given, model, warns=False))
     if isinstance(fields, dict):
         try:
             reader(model)(_OWN_FIELDS | fields)
@@ -116,9 +128,7 @@ def fields_to_set(given: object, model: type | None) -> object:
     for name in _OPERATORS.intersection(given):
         example = 'lambda d: {"n": d["n"] + 1}'
         raise InvalidValue(f"PSDB has no operator {name}; give the fields, or one like {example}")
-    if model is None:
-        return given
-    return {stored_path(model, it) if isinstance(it, str) else it: given[it] for it in given}
+    return given if model is None else with_stored_names(given, model)
 
 
 def moment(time: Time) -> str | timedelta:
@@ -152,7 +162,7 @@ def query(
     descending: bool = False,
     skip: int = 0,
     limit: int | None = None,
-    select: Lambda[Any] | None = None,
+    select: Lambda[Any] | Sequence[str] | None = None,
     strict: bool = False,
     taken: Container[str] | None = None,
 ) -> tuple[Any, ...]:
@@ -160,11 +170,11 @@ def query(
     taken = taken or parameters
     return (
         None if filter is None else condition(filter, model, taken),
-        None if sort is None else value(sort, model, taken),
+        None if sort is None else value(sort, model, taken, "index order")[0],
         descending,
         skip,
         limit,
-        None if select is None else value(select, model, taken),
+        None if select is None else selection(select, model, taken)[0],
         strict,
         parameters,
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from itertools import chain, islice
@@ -30,11 +30,13 @@ from ._errors import InvalidArgument, InvalidValue
 from ._events import Event, WriteKind
 from ._feed import Feed
 from ._files import ExportFormat, ImportOptions, exported, import_options, imported
-from ._models import reader, stored_path
+from ._inserts import Stream, documents_in
+from ._models import reader
+from ._names import stored_path
 from ._pipeline import Pipeline
 from ._reports import Constraints, FeedInfo, FieldInfo, ImportReport, IndexInfo, Plan, UndoReport
 from ._results import Page, Results
-from ._runner import Runner, nothing, same
+from ._runner import Runner, need_blocking, nothing, same
 from ._warnings import Skipped, counted, noted, warn_of_missing_zone, warn_of_skipped
 
 if TYPE_CHECKING:
@@ -65,6 +67,24 @@ class Database(Generic[T]):
     def __repr__(self) -> str:
         return f"<psdb.Database {self.name!r}>"
 
+    def __bool__(self) -> bool:
+        return True
+
+    def __len__(self) -> int:
+        need_blocking(self._run, "await database.count()")
+        return self.count()
+
+    def __contains__(self, id: object) -> bool:
+        """Whether a document has this `_id`."""
+        need_blocking(self._run, "await database.get(id) is not None")
+        return self._run(self._documents.get(id)) is not None
+
+    def __iter__(self) -> Iterator[T]:
+        return iter(self.find())
+
+    def __aiter__(self) -> AsyncIterator[T]:
+        return aiter(self.find())
+
     # Writes
 
     def insert(self, document: T) -> str:
@@ -72,20 +92,30 @@ class Database(Generic[T]):
         fields = _arguments.document(document, self._model)
         return self._run(self._documents.insert(fields), self._checking([fields], str))
 
-    def insert_many(self, documents: Iterable[T], *, atomic: bool = False) -> list[str]:
-        """Inserts documents, and returns their ids.
+    def insert_many(
+        self, documents: Iterable[T], *, atomic: bool = False, drop_metadata: bool = False
+    ) -> list[str]:
+        """Inserts documents or the rows of a pandas or polars frame, and returns their ids.
 
         Each succeeds or fails by itself; if some fail, `PartlyDone` has the result of each. With
-        `atomic`, all are inserted or none.
+        `atomic`, all are inserted or none. `drop_metadata` is for documents that were read: they
+        keep their `_id`, and get a new version and new times.
         """
-        if isinstance(documents, Mapping):
-            raise InvalidValue("insert_many takes several documents; insert takes one")
-        if hasattr(documents, "to_dict"):
-            raise InvalidValue('for the rows of a DataFrame, pass frame.to_dict("records")')
-        checked = (_arguments.document(it, self._model) for it in documents)
+        checked = documents_in(documents, self._model, drop_metadata)
         first = list(islice(checked, _CHECKED_DOCUMENTS))
         call = self._documents.insert_many(chain(first, checked), atomic)
         return self._run(call, self._checking(first, list))
+
+    def insert_stream(self, documents: Iterable[T], *, drop_metadata: bool = False) -> int:
+        """As `insert_many`, in batches and in constant memory. Returns how many were inserted.
+
+        It ends after the batch in which one fails. `PartlyDone` then has the results of that batch,
+        and in `details["first"]` the position of its first document.
+        """
+        checked = documents_in(documents, self._model, drop_metadata)
+        first = list(islice(checked, 1))
+        stream = Stream(self._documents, chain(first, checked), self._checking(first, list))
+        return stream.run(self._run)
 
     @overload
     def update(
@@ -236,7 +266,7 @@ class Database(Generic[T]):
     def upsert_by(self, index: str, fields: T | Mapping[str, object]) -> str:
         """Updates or inserts the document with these values of a unique index. Returns its id."""
         patch = fields_to_set(fields, self._model)
-        call = self._documents.upsert_by(stored_path(self._model, index), patch)
+        call = self._documents.upsert_by(self._index(index), patch)
         return self._run(call, self._checking([patch], str))
 
     def find_and_update(
@@ -270,10 +300,16 @@ class Database(Generic[T]):
         return self._run(self._documents.write_first(first, write), self._written)
 
     def update_many(
-        self, filter: Lambda[T], patch: Patch[T], *, parameters: Parameters = None
+        self,
+        filter: Lambda[T],
+        patch: Patch[T] | None = None,
+        *,
+        unset: Iterable[str] = (),
+        parameters: Parameters = None,
     ) -> int:
         """Updates all documents that match, one by one. Returns how many were changed."""
-        write, taken = change(self._model, "update", patch, parameters)
+        patch = {} if patch is None else patch
+        write, taken = change(self._model, "update", patch, parameters, unset)
         matching = query(self._model, _given(filter), None, taken=taken)
         call = self._documents.write_all(matching, write)
         return self._run(call, self._checking([patch], counted))
@@ -301,7 +337,7 @@ class Database(Generic[T]):
 
     def get_by(self, index: str, value: object) -> T | None:
         """Returns the document with this value of a unique index, or None."""
-        return self._run(self._documents.get_by(stored_path(self._model, index), value), self._one)
+        return self._run(self._documents.get_by(self._index(index), value), self._one)
 
     @overload
     def find(
@@ -325,7 +361,7 @@ class Database(Generic[T]):
         descending: bool = False,
         skip: int = 0,
         limit: int | None = None,
-        select: Lambda[T],
+        select: Lambda[T] | Sequence[str],
         strict: bool = False,
         parameters: Parameters = None,
     ) -> Results[Any]: ...
@@ -337,14 +373,15 @@ class Database(Generic[T]):
         descending: bool = False,
         skip: int = 0,
         limit: int | None = None,
-        select: Lambda[T] | None = None,
+        select: Lambda[T] | Sequence[str] | None = None,
         strict: bool = False,
         parameters: Parameters = None,
     ) -> Results[Any]:
         """Returns the documents that match, in the order of `sort` or else of their ids.
 
-        `select` returns a value in place of each. Both take a lambda or the path of a field. With
-        `strict`, an exception in a lambda raises `LambdaRaised`.
+        `select` returns a value in place of each. Both take a lambda or the path of a field, and
+        `select` also a list of paths. With `strict`, an exception in a lambda raises
+        `LambdaRaised`.
         """
         spec = query(self._model, filter, parameters, sort, descending, skip, limit, select, strict)
         return Results(self._run, self._documents.find(spec), same if select else self._read)
@@ -379,6 +416,14 @@ class Database(Generic[T]):
     def count(self, filter: Lambda[T] | None = None, *, parameters: Parameters = None) -> int:
         """Counts the documents that match, or all."""
         return self._run(self._documents.count(query(self._model, filter, parameters)), counted)
+
+    def distinct(
+        self, key: Lambda[T], filter: Lambda[T] | None = None, *, parameters: Parameters = None
+    ) -> list[Any]:
+        """Returns the different values of a field or a lambda, in order. A missing one is None."""
+        matching = self.pipeline(parameters=parameters)
+        matching = matching if filter is None else matching.filter(filter)
+        return matching.group(value=key).select("value").to_list()
 
     def pipeline(self, *, strict: bool = False, parameters: Parameters = None) -> Pipeline[T]:
         """Begins a pipeline over all documents, for groups, joins and lists."""
@@ -452,7 +497,7 @@ class Database(Generic[T]):
         condition = None if only_if is None else _arguments.rule(only_if, self._model)
         definitions = self._definitions()
         call = definitions.create_index(self.name, keys, name, unique, condition, background)
-        return self._run(call)
+        return self._run(call, _created)
 
     def indexes(self) -> list[IndexInfo]:
         """Lists the indexes."""
@@ -619,6 +664,10 @@ class Database(Generic[T]):
     def _repr_html_(self) -> str | None:
         return self.pipeline().limit(100)._repr_html_()
 
+    def _index(self, name: str) -> str:
+        # An index can have any name, but by default it has that of its field.
+        return name if '"' in name else stored_path(self._model, name, warns=False)
+
     def _definitions(self) -> _native.Databases:
         return _native.Databases(self._client)
 
@@ -660,6 +709,11 @@ class Database(Generic[T]):
         page.next = reply[1]
         warn_of_skipped(reply[2])
         return page
+
+
+def _created(reply: tuple[IndexInfo, str | None]) -> IndexInfo:
+    noted(reply[1])
+    return reply[0]
 
 
 def _given(filter: Lambda[T] | None) -> Lambda[T]:

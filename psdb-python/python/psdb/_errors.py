@@ -137,6 +137,10 @@ class SkippedWarning(UserWarning):
     """Documents were left out, because a lambda raised on them or an import refused them."""
 
 
+class FieldWarning(UserWarning):
+    """A call names a field that its model or its documents lack, or a join that cannot match."""
+
+
 _BY_REASON: dict[str, type[Error]] = {
     "INVALID_QUERY": InvalidQuery,
     "INVALID_DOCUMENT": InvalidValue,

@@ -19,6 +19,7 @@ from enum import Enum
 from typing import Any, NamedTuple, TypeVar
 
 from ._errors import InvalidValue
+from ._native import stored as stored_form
 from ._values import OWN_FIELDS, is_a, is_dataclass, is_pydantic, plain, stored_names
 
 T = TypeVar("T")
@@ -111,20 +112,6 @@ def fields(model: Any) -> dict[str, Field]:
     return found
 
 
-def stored_path(model: Any, path: str) -> str:
-    """Returns the path of a field with stored names, where it has the names of Python."""
-    name, dot, rest = path.partition(".")
-    if not is_model(model):
-        return path
-    known = fields(model)
-    field = next((it for it in known.values() if it.stored_name == name), known.get(name))
-    if field is None:
-        return path
-    inner, arguments = parts_of(field.annotation)
-    inner = next(filter(is_model, arguments), inner)
-    return field.stored_name + dot + (rest and stored_path(inner, rest))
-
-
 def parts_of(annotation: Any) -> tuple[Any, tuple[Any, ...]]:
     """Returns the class or form that an annotation names, and its arguments."""
     origin = typing.get_origin(annotation) or annotation
@@ -198,7 +185,10 @@ def _document_reader(model: type) -> Read:
 def _reader(annotation: Any) -> Read:
     cls, arguments = parts_of(annotation)
     if cls is typing.Union:
-        return _union([_later(option) for option in arguments], types.NoneType in arguments)
+        return _union(
+            [_later(it) for it in arguments if it is not types.NoneType],
+            types.NoneType in arguments,
+        )
     if cls is typing.Literal:
         return _literal(arguments)
     if not isinstance(cls, type) or cls is Any:
@@ -295,19 +285,49 @@ def _as_stored(value: object) -> object:
 
 
 def _union(options: list[Read], is_optional: bool) -> Read:
+    """Reads the first type that would store the same again, or else the one that loses least."""
+
     def read(value: Any) -> Any:
         if value is None and is_optional:
             return None
-        mismatches = []
+        mismatches, fitting = [], []
         for option in options:
             try:
-                return option(value)
+                result = option(value)
             except _Mismatch as mismatch:
                 mismatches.append(mismatch)
+                continue
+            if len(options) == 1 or result is value:
+                return result
+            change = _change(value, _stored_again(result))
+            if not any(change):
+                return result
+            fitting.append((change, result))
+        if fitting:
+            return min(fitting, key=lambda pair: pair[0])[1]
         # The option that fitted longest is probably the one that was meant.
         raise max(mismatches, key=lambda mismatch: len(mismatch.path))
 
     return read
+
+
+def _stored_again(value: object) -> object:
+    try:
+        return stored_form(value)
+    except InvalidValue:
+        return None
+
+
+def _change(before: Any, after: Any) -> tuple[int, int]:
+    """How many fields of `before` are lost in `after`, and how many values are new or differ."""
+    if isinstance(before, dict) and isinstance(after, dict):
+        changes = [_change(it, after[name]) for name, it in before.items() if name in after]
+        changes.append((len(before.keys() - after.keys()), len(after.keys() - before.keys())))
+    elif isinstance(before, list) and isinstance(after, list):
+        changes = [*map(_change, before, after), (0, abs(len(before) - len(after)))]
+    else:
+        return 0, before != after
+    return sum(lost for lost, _ in changes), sum(other for _, other in changes)
 
 
 def _array(cls: type, item: Read) -> Read:

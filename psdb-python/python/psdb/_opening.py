@@ -24,12 +24,12 @@ class Opener:
         Several processes can open the same directory. The first runs the database, with a page
         cache of `cache_bytes`. When it ends, another takes over.
         """
-        name = os.fspath(path)
+        name = os.path.expanduser(path)
         if name == ":memory:" or "://" in name:
             raise InvalidArgument("psdb.open takes a directory; use psdb.memory or psdb.connect")
         if os.path.isfile(name):
             raise InvalidArgument(f"{name!r} is a file; a database is a directory")
-        return self._run(_native.open(path, cache_bytes), self._client)
+        return self._run(_native.open(name, cache_bytes), self._client)
 
     def memory(self) -> Client:
         """Returns a new, empty database that is gone when it is closed."""

@@ -6,14 +6,25 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Generic, TypeVar
 
 from . import _native
-from ._arguments import Document, Lambda, Parameters, Path, Text, condition, is_lambda, value
+from ._arguments import (
+    Document,
+    Lambda,
+    Parameters,
+    Path,
+    Text,
+    condition,
+    is_lambda,
+    selection,
+    value,
+)
 from ._errors import InvalidQuery
 from ._files import ExportFormat, exported
+from ._lambdas import Argument, Purpose, item_in, with_field
 from ._models import reader
 from ._reports import Plan
 from ._results import Results
 from ._runner import Runner, same, wait
-from ._warnings import counted
+from ._warnings import counted, warn_of_fields
 from .aggregates import Aggregate, Descending
 
 T = TypeVar("T")
@@ -34,7 +45,7 @@ class Pipeline(Generic[T]):
         self,
         run: Runner,
         source: tuple[_native.Client, str, bool, Parameters],
-        model: type | None,
+        model: Argument,
         steps: tuple[tuple[Any, ...], ...] = (),
     ) -> None:
         self._run = run
@@ -48,18 +59,25 @@ class Pipeline(Generic[T]):
         """Keeps the results for which the lambda is true."""
         return self._keeping("filter", condition(function, self._model, self._parameters))
 
-    def select(self, result: Lambda[T]) -> Pipeline[Any]:
-        """Replaces each result with a value."""
-        return self._changing("select", self._value(result))
+    def select(self, result: Lambda[T], *more: str) -> Pipeline[Any]:
+        """Replaces each result with a value, or with a dict of several fields."""
+        fields: Any = (result, *more) if more else result
+        text, known = selection(fields, self._model, self._parameters)
+        return self._then(known, "select", text)
 
     def set(self, **fields: Lambda[T]) -> Pipeline[Document]:
         """Adds fields to each result, one after the other."""
-        steps = (("set", name, self._value(field)) for name, field in fields.items())
-        return Pipeline(self._run, self._source, None, (*self._steps, *steps))
+        longer: Pipeline[Any] = self
+        for name, field in fields.items():
+            text, known = value(field, longer._model, self._parameters)
+            longer = longer._then(with_field(longer._model, name, known), "set", name, text)
+        return longer
 
     def unnest(self, items: Lambda[T], name: str | None = None) -> Pipeline[Any]:
         """Returns each element of a list: by itself, or in the field `name` of its result."""
-        return self._changing("unnest", self._value(items), name)
+        text, known = value(items, self._model, self._parameters)
+        known = item_in(known) if name is None else with_field(self._model, name, item_in(known))
+        return self._then(known, "unnest", text, name)
 
     def join(
         self,
@@ -74,7 +92,9 @@ class Pipeline(Generic[T]):
 
         The name is that of the database by default. `left` keeps results without a match.
         """
-        return self._changing("join", database, self._value(on), field, name or database, left)
+        name = name or database
+        step = ("join", database, self._value(on), field, name, left)
+        return self._then(with_field(self._model, name, None), *step)
 
     def group(self, *fields: str, **computed: Lambda[T] | Aggregate) -> Pipeline[Document]:
         """Returns one result for each group, with its keys and its aggregates.
@@ -92,7 +112,7 @@ class Pipeline(Generic[T]):
                 aggregates.append((name, item.function, argument, item.number, self._by(item.by)))
             else:
                 keys.append((name, self._value(item)))
-        return self._changing("group", keys, aggregates)
+        return self._then(None, "group", keys, aggregates)
 
     def sort(self, *keys: Lambda[T] | Descending) -> Pipeline[T]:
         """Sorts by the first key, then by the next. `psdb.descending(key)` reverses one."""
@@ -112,7 +132,7 @@ class Pipeline(Generic[T]):
 
     def results(self) -> Results[T]:
         """Runs the pipeline."""
-        read: Callable[[Any], Any] = same if self._model is None else reader(self._model)
+        read: Callable[[Any], Any] = reader(self._model) if isinstance(self._model, type) else same
         return Results(self._run, self._documents().pipeline(self._spec), read)
 
     def to_list(self) -> list[T]:
@@ -125,8 +145,8 @@ class Pipeline(Generic[T]):
 
     def insert_into(self, database: str) -> int:
         """Inserts the results into another database, in batches. Returns how many there were."""
-        call = self._documents().pipeline(self._changing("into", database)._spec)
-        return self._run(call, lambda reply: counted((reply[0][0]["inserted"], reply[2])))
+        call = self._documents().pipeline(self._then(None, "into", database)._spec)
+        return self._run(call, _inserted)
 
     def export(
         self, path: Path, *, format: ExportFormat | None = None, for_spreadsheets: bool = False
@@ -152,19 +172,25 @@ class Pipeline(Generic[T]):
     def _documents(self) -> _native.Documents:
         return _native.Documents(self._client, self._name)
 
-    def _value(self, key: Lambda[T]) -> Text:
-        return value(key, self._model, self._parameters)
+    def _value(self, key: Lambda[T], purpose: Purpose = "value") -> Text:
+        return value(key, self._model, self._parameters, purpose)[0]
 
     def _by(self, keys: tuple[Lambda[T] | Descending, ...]) -> list[tuple[Text, bool]]:
         return [
-            (self._value(key.key), True)
+            (self._value(key.key, "order"), True)
             if isinstance(key, Descending)
-            else (self._value(key), False)
+            else (self._value(key, "order"), False)
             for key in keys
         ]
 
     def _keeping(self, *step: object) -> Pipeline[T]:
-        return Pipeline(self._run, self._source, self._model, (*self._steps, step))
+        return self._then(self._model, *step)
 
-    def _changing(self, *step: object) -> Pipeline[Any]:
-        return Pipeline(self._run, self._source, None, (*self._steps, step))
+    def _then(self, known: Argument, *step: object) -> Pipeline[Any]:
+        return Pipeline(self._run, self._source, known, (*self._steps, step))
+
+
+def _inserted(reply: Any) -> int:
+    rows, _, skipped, notes = reply
+    warn_of_fields(notes)
+    return counted((rows[0]["inserted"], skipped))

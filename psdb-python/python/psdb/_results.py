@@ -11,7 +11,7 @@ from ._errors import Closed
 from ._native import Call, Rows
 from ._runner import Runner, need_async, need_blocking, wait
 from ._table import ROWS, table
-from ._warnings import Skipped, warn_of_skipped
+from ._warnings import Skipped, warn_of_fields, warn_of_skipped
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -109,8 +109,8 @@ class Results(Generic[T]):
         self._is_fetching = call is not None
         return call
 
-    def _take(self, reply: tuple[list[Any], Any, Skipped]) -> None:
-        rows, more, self._skipped = reply
+    def _take(self, reply: tuple[list[Any], Any, Skipped, list[str]]) -> None:
+        rows, more, self._skipped, notes = reply
         self._ready.extend(rows)
         self._is_fetching = False
         if self._first:
@@ -118,6 +118,7 @@ class Results(Generic[T]):
         if not more:
             self._rest = None
             warn_of_skipped(self._skipped)
+            warn_of_fields(notes)
 
     def _finish(self, decode: Callable[[list[Any]], R]) -> R:
         if self._run is not wait:

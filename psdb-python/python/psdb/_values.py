@@ -25,6 +25,17 @@ OWN_TIMES = ("_created_at", "_updated_at")
 OWN_FIELDS = frozenset({"_id", "_version", *OWN_TIMES})
 
 
+def _original(cls: type, name: str) -> Any:
+    return next(it for it in cls.__mro__ if (it.__module__, it.__name__) == ("datetime", name))
+
+
+class Real:
+    """Python's own classes. freezegun replaces them in all modules, but not inside a class."""
+
+    TIME: type[datetime] = _original(datetime, "datetime")
+    DATE: type[date] = _original(date, "date")
+
+
 def plain(value: object) -> object:
     """Returns what is stored for `value`. What is inside the result may need another call.
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from types import FrameType
 
-from ._errors import SkippedWarning
+from ._errors import FieldWarning, SkippedWarning
 from ._values import is_dataclass, is_pydantic, plain
 
 # How many documents were skipped, the id of the first, and its exception.
@@ -33,6 +33,12 @@ def warn_of_skipped(skipped: Skipped) -> None:
         count, id, raised = skipped
         documents = "1 document was" if count == 1 else f"{count} documents were"
         warn(f"{documents} skipped; on {id!r} the lambda raised {raised}")
+
+
+def warn_of_fields(notes: list[str]) -> None:
+    """Warns of the fields that a pipeline has named in vain."""
+    for note in notes:
+        warn(note, FieldWarning)
 
 
 def counted(reply: tuple[int, Skipped]) -> int:

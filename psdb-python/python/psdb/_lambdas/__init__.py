@@ -12,24 +12,44 @@ and on the truth of those that decide an `and`, an `or` or an `if`.
 
 from __future__ import annotations
 
+import functools
 import operator
 from collections.abc import Callable, Container
-from types import FunctionType, MethodType
-from typing import Any
+from typing import Any, TypeAlias
 
 from .._errors import InvalidQuery
-from .translation import Translation
-from .writer import Purpose
+from .._native import path_names, path_texts
+from .fields import warn_of_unknown
+from .refusal import Refusal
+from .shapes import UNKNOWN, Row, Shape, Unknown, as_row
+from .text import Text
+from .translation import Translation, is_function
+from .writer import PathWriter, Purpose, argument_shape
 
-_MAX_TRANSLATIONS = 4096
+__all__ = [
+    "Argument",
+    "Purpose",
+    "item_in",
+    "read_path",
+    "translate",
+    "translate_step",
+    "with_field",
+]
 
-# By the id of the code object, which the translation keeps alive. It is negative for a method.
-_translations: dict[int, Translation] = {}
+#: What a lambda gets: instances of a model, the results of a step, or any stored data.
+Argument: TypeAlias = type | Shape | None
+_Step: TypeAlias = tuple[tuple[str, dict[str, object] | None], Argument]
+
+
+class WithDefaults(str):
+    """The text of a lambda whose model expects missing fields, so a pipeline has no note of them."""
+
+    has_defaults = True
 
 
 def translate(
     function: Callable[..., object] | str,
-    model: type | None = None,
+    model: Argument = None,
     taken: Container[str] = (),
     purpose: Purpose = "value",
     lasting: bool = False,
@@ -42,23 +62,79 @@ def translate(
 
     Raises `InvalidQuery` if PSDB cannot compute what the function computes.
     """
-    owner: tuple[object, ...] = ()
-    if type(function) is FunctionType:
-        key = id(function.__code__)
-    elif isinstance(function, str):
+    if isinstance(function, str):
         return function, {}
-    elif isinstance(function, MethodType) and isinstance(function.__func__, FunctionType):
-        owner, function = (function.__self__,), function.__func__
-        key = -id(function.__code__)
-    else:
-        return translate(_as_lambda(function), model, taken, purpose, lasting)
+    text, values = _applied(function, model, purpose, lasting)
+    return text.bound(values, taken)
 
-    translation = _translations.get(key)
-    if translation is None:
-        if len(_translations) >= _MAX_TRANSLATIONS:
-            _translations.clear()
-        translation = _translations[key] = Translation(function, is_method=bool(owner))
-    return translation.apply(function, owner, model, taken, purpose, lasting)
+
+def translate_step(
+    function: Callable[..., object] | str, model: Argument, taken: Container[str], purpose: Purpose
+) -> _Step:
+    """As `translate`, for the native module. Also returns what is known of the lambda's result."""
+    if isinstance(function, str):
+        return (function, None), None
+    return _step(*_applied(function, model, purpose, False), taken)
+
+
+def read_path(
+    paths: tuple[str, ...], is_dict: bool, model: Argument, taken: Container[str], purpose: Purpose
+) -> _Step:
+    """As `translate_step`, for the lambda that reads a path, or a dict of several."""
+    if model is None and not is_dict:
+        return (path_texts(path_names(paths[0]))[1], None), None
+    for path in paths:
+        warn_of_unknown(argument_shape(model), path_names(path))
+    try:
+        return _step(_path_text(paths, is_dict, model, purpose), (), taken)
+    except Refusal as cause:
+        raise InvalidQuery(str(cause)) from None
+
+
+def with_field(row: Argument, name: str, value: Argument) -> Argument:
+    """What is known of results to which a step has added a field."""
+    shape = as_row(argument_shape(row))
+    if shape.kind is not Row:
+        if not isinstance(value, Shape) or value.kind is not Row:
+            return None
+        shape = Shape(Row, (UNKNOWN,))
+    added = dict(zip(shape.names, shape.parts[1:], strict=True))
+    added[name] = value if isinstance(value, Shape) and value.kind is Row else UNKNOWN
+    return Shape(Row, (shape.parts[0], *added.values()), names=tuple(added))
+
+
+def item_in(items: Argument) -> Argument:
+    """What is known of the elements of a list that a lambda has returned."""
+    return items.parts[0] if isinstance(items, Shape) and items.kind is Unknown else None
+
+
+def _applied(
+    function: Any, model: Argument, purpose: Purpose, lasting: bool
+) -> tuple[Text, tuple[object, ...]]:
+    function = function if is_function(function) else _as_lambda(function)
+    try:
+        return Translation.of(function).apply(function, model, purpose, lasting)
+    except (Refusal, RecursionError) as cause:
+        is_deep = isinstance(cause, RecursionError)
+        reason = "the lambda or a value is nested too deeply, or has a cycle" if is_deep else cause
+        code = function.__code__
+        place = f"{code.co_filename}, line {code.co_firstlineno}"
+        raise InvalidQuery(f"{reason} ({place})") from cause.__cause__
+
+
+def _step(text: Text, values: tuple[object, ...], taken: Container[str]) -> _Step:
+    source, parameters = text.bound(values, taken)
+    if text.has_defaults:
+        source = WithDefaults(source)
+    return (source, parameters), None if text.result == UNKNOWN else text.result
+
+
+@functools.lru_cache(maxsize=1024)
+def _path_text(paths: tuple[str, ...], is_dict: bool, model: Argument, purpose: Purpose) -> Text:
+    writer = PathWriter(has_types=True)
+    names = list(map(path_names, paths))
+    draft = writer.document_lambda(names, is_dict, argument_shape(model), purpose)
+    return Text(*draft, writer, ())
 
 
 def _as_lambda(function: Any) -> Callable[[Any], object]:

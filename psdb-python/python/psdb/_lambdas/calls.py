@@ -7,11 +7,13 @@ functions and methods that it does not have.
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import NamedTuple
 
 from .._models import is_model
+from .._values import Real
 from .comparisons import check_comparable
 from .refusal import Refusal
 from .shapes import (
@@ -27,6 +29,7 @@ from .shapes import (
     Named,
     Shape,
     Unknown,
+    has_spelled,
     is_decimal,
     is_enum,
     item_of,
@@ -35,6 +38,7 @@ from .shapes import (
 from .terms import (
     Term,
     as_text,
+    beside,
     check_order,
     check_zone,
     hashable,
@@ -154,6 +158,12 @@ def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, 
             raise Refusal(f"astimezone() {_LOCAL_TIME}")
         if name not in ("astimezone", "timestamp"):
             check_zone(owner)
+        elif owner.shape.detail not in ("utc", "fixed", "named") and (
+            time.timezone or time.daylight
+        ):
+            owner = _with_zone(owner)
+        if not is_of_time and name != "replace":
+            raise Refusal(f"PSDB has no method {name!r} of a time")
         result = MOMENT if name in ("date", "replace", "astimezone") else _RESULTS.get(name)
         return Term(call(f"{moment(owner).text}.{name}", given, named), result or COMPUTED)
 
@@ -163,6 +173,7 @@ def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, 
         return Term(call(f"{owner.text}.{name}", given, named), _iterator(item))
     if name in ("index", "count") and shape.kind in (list, tuple, Unknown) and given:
         check_comparable(as_term(given[0]).shape, item_of(shape))
+        owner = beside(owner, Shape(list, (as_term(given[0]).shape,)))
         return Term(call(f"{stored(owner).text}.{name}", given, named, stored), Shape(int))
     if name in (*_SET_METHODS, *_SET_TESTS):
         others = [_as_set(as_term(it)) if isinstance(it, Term) else it for it in given]
@@ -187,7 +198,8 @@ def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, 
 def _of_collection(name: str, terms: list[Term], named: dict[str, Argument]) -> Term | None:
     """A call of a function that iterates over its first argument, or None for another one."""
     if name in ("min", "max") and len(terms) > 1:
-        choices, item = unified(terms)
+        known = next((it.shape for it in terms if it.shape.kind is Real.TIME), UNKNOWN)
+        choices, item = unified(beside(it, known) for it in terms)
         for choice in choices[1:]:
             check_comparable(choices[0].shape, choice.shape)
         return Term(_ordering(name, [it.text for it in choices], item, named), item)
@@ -265,6 +277,8 @@ def _of_value(name: str, terms: list[Term], named: dict[str, Argument]) -> Term 
 
 
 def _ordering(name: str, texts: list[str], item: Shape, named: dict[str, Argument]) -> str:
+    if "key" not in named and has_spelled(item):
+        named = {**named, "key": Term("None", NONE)}
     key, order = _applied(named["key"], [item], _ordered) if "key" in named else ("None", item)
     check_order(order)
     options = {**named, "key": Term(key, COMPUTED)} if "key" in named else named
@@ -272,7 +286,15 @@ def _ordering(name: str, texts: list[str], item: Shape, named: dict[str, Argumen
 
 
 def _ordered(term: Term) -> Term:
-    return live(term) if term.shape.kind is set else term
+    if term.shape.kind is set or (term.shape.is_spelled and term.shape.kind is not Unknown):
+        return live(term)
+    return stored(term) if has_spelled(term.shape) else term
+
+
+def _with_zone(term: Term) -> Term:
+    """Returns a time, which raises if it has no zone. Python would take that of this machine."""
+    advice = "'a time without a zone is in the local zone of Python; give it one with replace()'"
+    return Term(f"(lambda t: t if t.tzinfo else {{}}[{advice}])({moment(term).text})", MOMENT)
 
 
 def _applied(

@@ -2,14 +2,14 @@
 
 A field is compared with the stored form of the other side. Where Python would raise and the stored
 forms would not, a condition precedes the comparison that is true or raises. The planner ignores it.
+Only a `datetime` has many spellings, so a field is read as one.
 """
 
 from __future__ import annotations
 
-from datetime import date, datetime
 from enum import Flag
 
-from .._values import own_time_text
+from .._values import Real, own_time_text
 from .refusal import Refusal
 from .shapes import (
     COLLECTIONS,
@@ -22,12 +22,13 @@ from .shapes import (
     Shape,
     Unknown,
     has_live,
+    has_spelled,
     is_coded,
     is_decimal,
     is_enum,
     item_of,
 )
-from .terms import CONVERTED, Term, check_order, hashable, live, moment, stored
+from .terms import CONVERTED, Term, beside, check_order, hashable, like_time, live, moment, stored
 
 
 def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[str]:
@@ -47,15 +48,21 @@ def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[s
     is_order = operator not in ("==", "!=")
     check_comparable(left.shape, right.shape)
     if is_order:
-        if {left.shape.kind, right.shape.kind} == {date, datetime}:
+        if {left.shape.kind, right.shape.kind} == {Real.DATE, Real.TIME}:
             raise Refusal("Python does not order a date and a datetime; use .date() of the latter")
         check_order(left.shape)
         check_order(right.shape)
 
+    for field, time in ((left, right), (right, left)):
+        if _may_be_spelled(field) and time.shape.kind is Real.TIME and time.encoded:
+            if is_order:
+                return [f"{_read(left.text)} {operator} {_read(right.text)}"]
+            return _equal_times(field, operator, time)
+
     checks: list[str] = []
-    if _is_field(left) and _is_outside_time(right):
+    if _is_field(left) and _is_outside_time(right) and left.shape.kind is not Moment:
         checks, right = _time_for(left, right, is_order)
-    elif _is_field(right) and _is_outside_time(left):
+    elif _is_field(right) and _is_outside_time(left) and right.shape.kind is not Moment:
         checks, left = _time_for(right, left, is_order)
     else:
         left, right = _same_form(left, right, is_order)
@@ -94,25 +101,44 @@ def _is_field(term: Term) -> bool:
     return is_text and not term.encoded
 
 
+def _may_be_spelled(term: Term) -> bool:
+    return _is_field(term) and term.shape.kind in (Unknown, Real.TIME) and not term.is_own_time
+
+
+def _read(text: str) -> str:
+    return f"datetime.fromisoformat({text})"
+
+
+def _equal_times(field: Term, operator: str, time: Term) -> list[str]:
+    """The conditions of `==` or `!=`, which raise for no value of another type."""
+    conditions = [f"{_read(field.text)} == {_read(time.text)}"]
+    if field.shape.kind is Unknown:
+        conditions.insert(0, like_time(field.text))
+    elif field.shape.may_be_none:
+        conditions.insert(0, f"{field.text} is not None")
+    return conditions if operator == "==" else [f"not ({' and '.join(conditions)})"]
+
+
 def _is_outside_time(term: Term) -> bool:
     return term.shape.kind in MOMENTS and term.encoded is not None
 
 
 def _time_for(field: Term, time: Term, is_order: bool) -> tuple[list[str], Term]:
     """Returns the conditions for a field that is compared with a time, and the time's text."""
-    is_aware = time.shape.kind is datetime and time.shape.detail != "naive"
+    is_aware = time.shape.kind is Real.TIME and time.shape.detail != "naive"
     if field.is_own_time and is_aware and time.encoded:
         return [], Term(time.encoded(own_time_text), time.shape)
     if not is_order:
         return [], time
 
     # Python does not order naive times, aware times and dates among each other.
-    kind = "date" if time.shape.kind is date else "datetime"
+    kind = "date" if time.shape.kind is Real.DATE else "datetime"
     least = f"{kind}.min.replace(tzinfo=timezone.utc)" if is_aware else f"{kind}.min"
     return [f"{kind}.fromisoformat({field.text}) >= {least}"], time
 
 
 def _same_form(a: Term, b: Term, is_order: bool) -> tuple[Term, Term]:
+    a, b = beside(a, b.shape), beside(b, a.shape)
     kinds = {a.shape.kind, b.shape.kind}
     if kinds & {*MOMENTS}:
         is_live = not (a.shape.is_stored and b.shape.is_stored) and Unknown not in kinds
@@ -129,7 +155,7 @@ def _same_form(a: Term, b: Term, is_order: bool) -> tuple[Term, Term]:
     if tuple in kinds and kinds & {Computed, *SCALARS}:
         return live(a, keeps_none=True), live(b, keeps_none=True)
 
-    has_times = has_live(a.shape, MOMENTS) or has_live(b.shape, MOMENTS)
+    has_times = any(has_live(it, MOMENTS) or has_spelled(it) for it in (a.shape, b.shape))
     if _layout(a.shape) == _layout(b.shape) and not has_times:
         return a, b
     return stored(a), stored(b)
@@ -142,7 +168,7 @@ def _layout(shape: Shape) -> object:
 
 
 def _as_time(term: Term) -> Term:
-    return term._replace(shape=Shape(datetime)) if term.is_own_time else term
+    return term._replace(shape=Shape(Real.TIME)) if term.is_own_time else term
 
 
 def _membership(item: Term, operator: str, container: Term, is_required: bool) -> list[str]:
@@ -158,6 +184,16 @@ def _membership(item: Term, operator: str, container: Term, is_required: bool) -
     check_comparable(item.shape, inside)
     if inside.kind in MOMENTS:
         item = _as_time(item)
+    element = Term("element_", inside)
+    if item.shape.kind is Real.TIME and item.encoded and _may_be_spelled(element):
+        if shape.kind is not dict and not container.encoded:
+            test = " and ".join(_equal_times(element, "==", item))
+            found = f"any({test} for element_ in {container.text})"
+            return [found if operator == "in" else f"not {found}"]
+
+    bounds = _bounds(item, container) if operator == "in" else []
+    item, container = beside(item, inside), beside(container, Shape(list, (item.shape,)))
+    inside = item_of(container.shape)
 
     checks = []
     is_hashed = shape.kind in (set, dict)
@@ -180,6 +216,15 @@ def _membership(item: Term, operator: str, container: Term, is_required: bool) -
         item = live(item)
     else:
         item = stored(item)
-        if has_live(inside, CONVERTED):
+        if has_live(inside, CONVERTED) or has_spelled(inside):
             container = stored(container._replace(shape=Shape(list, (inside,), False)))
-    return [*checks, f"{item.text} {operator} {container.text}"]
+    return [*checks, f"{item.text} {operator} {container.text}", *bounds]
+
+
+def _bounds(item: Term, times: Term) -> list[str]:
+    """What an index serves of `item in times`, which has been found true."""
+    inside = item_of(times.shape)
+    are_ordered = inside.kind is Real.TIME and inside.detail != "mixed" and not inside.may_be_none
+    if not (are_ordered and times.encoded and _may_be_spelled(item)):
+        return []
+    return [f"{_read(times.encoded(min))} <= {_read(item.text)} <= {_read(times.encoded(max))}"]

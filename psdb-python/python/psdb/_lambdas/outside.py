@@ -8,7 +8,8 @@ Each largest expression that has names, but no variable of the lambda, is an out
 collector is code that sees the function's globals, closure and defaults, and returns these values.
 An exception becomes a value too, because Python may never reach that expression.
 
-Invariant: the collector calls only functions whose result is the same for every document.
+Invariant: the collector calls only functions whose result is the same for every document. One of
+the user counts as such if PSDB could translate it.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ import ast
 import builtins
 import copy
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import date, datetime, time, timedelta, tzinfo
 from enum import Enum
 from types import CodeType
 from typing import Any, NamedTuple
 
 from .._values import is_a
-from .refusal import Refusal, foreign_call
+from .refusal import Refusal
 from .shapes import FALSE, TRUE, Raised, name_in_psdb
 from .source import Function, compile_inside
 
@@ -38,6 +39,13 @@ _IMMUTABLE_ELSEWHERE = (("decimal", "Decimal"), ("uuid", "UUID"), ("zoneinfo", "
 _READING_METHODS = {*dir(frozenset), "get", "keys", "values", "items", "index", "count"}
 
 
+class Signature(NamedTuple):
+    """Which arguments of a call depend on the document."""
+
+    positional: int = 1
+    keywords: tuple[str, ...] = ()
+
+
 class Outside(ast.expr):
     """Stands for an outside value in the tree of a lambda."""
 
@@ -47,13 +55,18 @@ class Outside(ast.expr):
     has_truth: bool
     expression: ast.expr
     label: str
+    #: How it is called, if it may be a function. Where it is only passed on, with one argument.
+    signature: Signature | None = None
+    #: The name of its method that is called.
+    method: str | None = None
 
 
 class Split(NamedTuple):
     """A function whose outside values are separated."""
 
     arguments: ast.arguments
-    document: str
+    #: The arguments that depend on the document, in the order of the signature.
+    variables: list[str]
     body: ast.expr
     outside: list[Outside]
     #: All names in the function.
@@ -61,15 +74,22 @@ class Split(NamedTuple):
     has_keywords: bool
 
 
-def split(function: Function, is_method: bool) -> Split:
-    """Separates the outside values of a function."""
+def split(function: Function, is_method: bool, signature: Signature) -> Split:
+    """Separates the outside values of a function that is called with these arguments."""
     arguments = function.args
-    positional = (arguments.posonlyargs + arguments.args)[is_method:]
-    lacks_default = len(positional) - len(arguments.defaults) > 1 or None in arguments.kw_defaults
-    if not positional or lacks_default or arguments.vararg or arguments.kwarg:
+    positional = [it.arg for it in (arguments.posonlyargs + arguments.args)[is_method:]]
+    variables = [*positional[: signature.positional], *signature.keywords]
+    keywords = zip(arguments.kwonlyargs, arguments.kw_defaults, strict=True)
+    required = positional[: max(len(positional) - len(arguments.defaults), 0)]
+    required += [it.arg for it, default in keywords if default is None]
+    fits = len(positional) >= signature.positional and (
+        not variables or {*required} <= {*variables}
+    )
+    if not fits or arguments.vararg or arguments.kwarg:
+        takes = "one argument, the document" if signature == Signature() else "these arguments"
         raise Refusal(
-            "the function must take one argument, the document; further ones need defaults, and "
-            "*args and **kwargs cannot be used"
+            f"the function must take {takes}; further ones need defaults, and *args and **kwargs "
+            "cannot be used"
         )
 
     body = _result(function)
@@ -78,14 +98,13 @@ def split(function: Function, is_method: bool) -> Split:
             raise Refusal(f"a lambda cannot have :=, yield or await: {label(node)}")
     names = {node.id for node in ast.walk(body) if isinstance(node, ast.Name)}
 
-    document = positional[0].arg
     found: list[Outside] = []
-    body = _separate(body, {document}, found)
-    return Split(arguments, document, body, found, names, bool(arguments.kwonlyargs))
+    body = _separate(body, {*variables}, found)
+    return Split(arguments, variables, body, found, names, bool(arguments.kwonlyargs))
 
 
 def collector(function: Split, code: CodeType) -> CodeType:
-    """Compiles the collector. It takes the function's arguments, with `Checks` as the document."""
+    """Compiles the collector. It takes `Checks`, and then the function's arguments."""
     # It has to name all free variables, to fit the function's closure.
     lines = ["def _psdb_collect():", f" if False: [{', '.join(code.co_freevars)}]"]
     slots: list[str] = []
@@ -103,9 +122,7 @@ def collector(function: Split, code: CodeType) -> CodeType:
     for statement, it in zip(node.body[1:-1], function.outside, strict=True):
         statement.body[0].value = _checked(it.expression)
     node.args = copy.deepcopy(function.arguments)
-    for argument in node.args.posonlyargs + node.args.args:
-        if argument.arg == function.document:
-            argument.arg = _CHECKS
+    node.args.posonlyargs.insert(0, ast.arg(_CHECKS))
     for part in ast.walk(node):
         if hasattr(part, "lineno"):
             line = code.co_firstlineno
@@ -131,13 +148,14 @@ class Checks:
     true = TRUE
     false = FALSE
 
-    def __init__(self, allows_clock: bool) -> None:
+    def __init__(self, allows_clock: bool, checked: Callable[[Checks, Any, str], object]) -> None:
         self._allows_clock = allows_clock
+        self._checked = checked
 
     def callee(self, function: object, name: str) -> object:
         """Returns a function that may be called once for all documents."""
         if not _is_pure(function):
-            raise foreign_call(name)
+            return self._checked(self, function, name)
         is_clock = getattr(function, "__name__", "") in ("now", "utcnow", "today")
         if is_clock and not self._allows_clock:
             raise Refusal(
@@ -157,10 +175,6 @@ class Checks:
     def result(self, value: object) -> object:
         """Returns the result of a call. Python would make a new iterator for each document."""
         return list(value) if isinstance(value, Iterator) else value
-
-
-CHECKS = Checks(allows_clock=True)
-LASTING_CHECKS = Checks(allows_clock=False)
 
 
 def _result(function: Function) -> ast.expr:
@@ -222,6 +236,7 @@ def _separate(node: Any, variables: set[str], found: list[Outside], decides: boo
         node.func.value = _separate(node.func.value, variables, found)
         for arguments in (node.args, node.keywords):
             arguments[:] = [_separate(it, variables, found) for it in arguments]
+        _note_functions(node)
         return node
 
     deciding = node.values[:-1] if isinstance(node, ast.BoolOp) else [getattr(node, "test", None)]
@@ -237,7 +252,24 @@ def _separate(node: Any, variables: set[str], found: list[Outside], decides: boo
                 field,
                 [new.get(id(it), it) for it in old] if is_list else new.get(id(old), old),
             )
+    _note_functions(node)
     return node
+
+
+def _note_functions(node: ast.AST) -> None:
+    """Gives a signature to the outside values in `node` that may be functions."""
+    passed = [clause.iter for clause in getattr(node, "generators", [])]
+    if isinstance(node, ast.Call):
+        passed = [*node.args, *(it.value for it in node.keywords)]
+        callee = node.func.value if isinstance(node.func, ast.Attribute) else node.func
+        method = node.func.attr if isinstance(node.func, ast.Attribute) else None
+        names = tuple(it.arg for it in node.keywords if it.arg)
+        is_spread = len(names) < len(node.keywords) or ast.Starred in map(type, node.args)
+        if isinstance(callee, Outside) and not is_spread:
+            callee.signature, callee.method = Signature(len(node.args), names), method
+    for it in passed:
+        if isinstance(it, Outside):
+            it.signature = Signature()
 
 
 def _checked(expression: ast.expr) -> ast.expr:

@@ -14,12 +14,12 @@ import re
 import types
 import typing
 from collections.abc import Iterable, Iterator, Mapping, Set, ValuesView
-from datetime import UTC, date, datetime, time, timedelta, timezone
+from datetime import UTC, datetime, time, timedelta, timezone
 from enum import Enum
 from typing import Any, NamedTuple
 
 from .._models import is_model, parts_of
-from .._values import is_a, plain
+from .._values import Real, is_a, plain
 from .refusal import Refusal
 
 
@@ -32,9 +32,13 @@ class Shape(NamedTuple):
     parts: tuple[Shape, ...] = ()
     is_stored: bool = True
     may_be_none: bool = False
-    #: For a time its zone: naive, utc, fixed or named. For `Named` its text. For a named
+    #: For a time its zone: naive, utc, fixed, named or mixed. For `Named` its text. For a named
     #: tuple its fields. "defaults" for a dict that has a value for every key.
     detail: str = ""
+    #: Whether it may be the text of a time in any spelling, as a document has it.
+    is_spelled: bool = False
+    #: The names of the added fields of a `Row`.
+    names: tuple[str, ...] = ()
 
 
 class Unknown:
@@ -49,6 +53,14 @@ class Moment:
     """A `date` or a `datetime`."""
 
 
+class Row:
+    """A dict in a pipeline. It has the fields of the model in `parts[0]`, and added ones."""
+
+
+class Either:
+    """An instance of one of the models in `parts`."""
+
+
 class Named:
     """What PSDB has a name for: a function, a type, a module, or a constant that is not JSON."""
 
@@ -59,6 +71,18 @@ class Mixed:
 
 class Foreign:
     """An object that has no stored form."""
+
+
+class Helper(NamedTuple):
+    """A function of the user among the outside values. Its own follow from `offset` on."""
+
+    #: Its `Translation`.
+    translation: Any
+    offset: int
+
+
+class Helpers(tuple[Helper, ...]):
+    """A collection of such functions."""
 
 
 class Raised:
@@ -81,7 +105,7 @@ TRUE = Shape(bool, detail="true")
 FALSE = Shape(bool, detail="false")
 
 SCALARS = frozenset({types.NoneType, bool, int, float, str})
-MOMENTS = (date, datetime, Moment)
+MOMENTS = (Real.DATE, Real.TIME, Moment)
 COLLECTIONS = (list, tuple, set, Iterator)
 
 _BUILTINS = """len min max sum any all abs round sorted reversed isinstance enumerate zip map filter
@@ -95,7 +119,7 @@ _NAMES: dict[int, str] = {
     },
     **{
         id(it): it.__name__
-        for it in (math, re, datetime_module, datetime, date, timedelta, timezone)
+        for it in (math, re, datetime_module, Real.TIME, Real.DATE, timedelta, timezone)
     },
     id(frozenset): "set",
     id(types.NoneType): "type(None)",
@@ -104,13 +128,17 @@ _NAMES: dict[int, str] = {
 _NAMED = {key: Shape(Named, detail=name) for key, name in _NAMES.items()}
 _SIMPLE = SCALARS - {float}
 _FLAT = (list, set, frozenset)
-_TIMES = {zone: Shape(datetime, detail=zone) for zone in ("naive", "utc", "fixed", "named")}
+_TIMES = {zone: Shape(Real.TIME, detail=zone) for zone in ("naive", "utc", "fixed", "named")}
 
 
 def name_in_psdb(value: Any) -> str | None:
     """Returns how PSDB writes a function, a type or a module, if it has it."""
     if name := _NAMES.get(id(value)):
         return name
+    if isinstance(value, type) and issubclass(value, Real.DATE) and type(value) is not type:
+        # A stand-in of freezegun takes the values of the real class as its own.
+        real = Real.TIME if issubclass(value, Real.TIME) else Real.DATE
+        return real.__name__ if isinstance(real.min, value) else None
     if isinstance(value, types.BuiltinMethodType | types.MethodDescriptorType):
         owner = getattr(value, "__objclass__", None) or getattr(value, "__self__", None)
         is_method = isinstance(value, types.MethodDescriptorType)
@@ -125,6 +153,8 @@ def key_of(value: Any) -> object:
     cls = type(value)
     if cls in _SIMPLE or (cls is float and value - value == 0):
         return cls
+    if cls is Helper or cls is Helpers:
+        return cls, value
     if cls in _FLAT and (classes := frozenset(map(type, value))) <= SCALARS:
         return cls, classes
     return _NAMED.get(id(value)) or of_value(value)
@@ -139,6 +169,8 @@ def of_value(value: Any) -> Shape:
         return _TIMES[_zone(value)]
     if cls is Shape:
         return typing.cast(Shape, value)
+    if cls is Helper or cls is Helpers:
+        return Shape(Foreign)
     if cls is Raised:
         is_final = isinstance(value.error, Refusal | NameError)
         return Shape(Raised, detail="final" if is_final else "")
@@ -196,7 +228,8 @@ def of_annotation(annotation: Any, depth: int = 0) -> Shape:
     for base, kind in ((list, list), (tuple, tuple), (Set, set)):
         if issubclass(cls, base):
             return Shape(kind, parts or (UNKNOWN,), detail=_field_names(cls))
-    return _of_class(cls) or UNKNOWN
+    shape = _of_class(cls) or UNKNOWN
+    return shape._replace(is_spelled=shape.kind is Real.TIME)
 
 
 def join(shapes: Iterable[Shape]) -> Shape:
@@ -255,7 +288,40 @@ def has_live(shape: Shape, kinds: tuple[type, ...]) -> bool:
     return is_live or any(has_live(part, kinds) for part in shape.parts)
 
 
+def has_spelled(shape: Shape) -> bool:
+    """Whether a value is, or contains, the text of a time in any spelling."""
+    return shape.is_spelled or (
+        shape.kind in (*COLLECTIONS, dict) and any(map(has_spelled, shape.parts))
+    )
+
+
+def has_times(shape: Shape) -> bool:
+    """Whether a value is, or contains, a time that has hours."""
+    inside = shape.parts if shape.kind in (*COLLECTIONS, dict) else ()
+    return shape.kind in (Real.TIME, Moment) or any(map(has_times, inside))
+
+
+def as_indexed(shape: Shape) -> Shape:
+    """The same shape for an index, which has texts as they are spelled."""
+    return shape._replace(is_spelled=False, parts=tuple(map(as_indexed, shape.parts)))
+
+
+def as_row(shape: Shape) -> Shape:
+    """What a later step of a pipeline knows about a result: only the models in it."""
+    if is_model(shape.kind):
+        return Shape(Row, (shape._replace(may_be_none=False),))
+    if shape.kind in COLLECTIONS and (item := as_row(item_of(shape))) != UNKNOWN:
+        return Shape(Unknown, (item,))
+    return shape if shape.kind is Row or (shape.kind is Unknown and shape.parts) else UNKNOWN
+
+
 def _join(shapes: set[Shape]) -> Shape:
+    return _join_kinds(shapes)._replace(is_spelled=any(it.is_spelled for it in shapes))
+
+
+def _join_kinds(shapes: set[Shape]) -> Shape:
+    if any(it.kind in (Row, Either) for it in shapes):
+        return UNKNOWN
     first = next(iter(shapes))
     if len({(it.kind, it.is_stored) for it in shapes}) == 1 and first.kind is not Named:
         if len({len(it.parts) for it in shapes}) > 1:
@@ -264,15 +330,18 @@ def _join(shapes: set[Shape]) -> Shape:
         details = {it.detail for it in shapes}
         # The stored form of a time has lost any zone but UTC.
         detail = "fixed" if details & {"fixed", "named"} else "defaults" * ("defaults" in details)
+        detail = "mixed" if details & {"naive", "mixed"} and details - {"naive", ""} else detail
         return first._replace(parts=parts, detail=detail)
 
     if any(has_live(it, MOMENTS) for it in shapes):
         return Shape(Mixed, is_stored=False)
     if all(it.kind in MOMENTS for it in shapes):
-        is_lost = any(it.detail in ("fixed", "named") for it in shapes)
+        is_lost = any(it.detail in ("fixed", "named", "mixed") for it in shapes)
         return Shape(Moment, detail="fixed" if is_lost else "")
     if decimal := next(filter(is_decimal, shapes), None):
         return decimal
+    if all(is_model(it.kind) and not issubclass(it.kind, dict) for it in shapes):
+        return Shape(Either, tuple(sorted(shapes, key=lambda it: it.kind.__name__)))
     return COMPUTED if all(it.kind in (*SCALARS, Computed, Named) for it in shapes) else UNKNOWN
 
 
@@ -281,7 +350,7 @@ def _field_names(cls: type) -> str:
 
 
 def _of_class(cls: type) -> Shape | None:
-    for base in (datetime, date, time):
+    for base in (Real.TIME, Real.DATE, time):
         if issubclass(cls, base):
             return Shape(base)
     shape = Shape(cls)

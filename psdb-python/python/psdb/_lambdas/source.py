@@ -13,7 +13,6 @@ import functools
 import itertools
 import linecache
 import re
-import warnings
 from collections.abc import Callable, Iterator
 from types import CodeType, FunctionType
 from typing import NamedTuple
@@ -26,6 +25,10 @@ _MAX_IMPORT_SETS = 256
 _COROUTINE_FLAGS = 0x80 | 0x200
 _STRING = r"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*["]"""
 _MAGIC_CODE = rf"(?m)_magic\('time(?:it)?', (?:'[^']*', )?({_STRING})\)$"
+# A comment, a word, or a string with its prefix.
+_TOKEN = re.compile(
+    r"""#[^\n]*|(?P<prefix>\w*)(?P<quote>'''|\"\"\"|'|")(?:\\.|.)*?(?P=quote)|\w+""", re.DOTALL
+)
 _AS_TEXT = (
     "pass the lambda as a string, and its values as parameters: "
     """films.find('lambda f: f["year"] > since', parameters={"since": 1970})"""
@@ -75,9 +78,7 @@ def compile_inside(node: Function, code: CodeType, imported: tuple[str, ...] = (
     if name and name not in code.co_freevars:
         outer.body.insert(0, ast.Global([name]))
 
-    # Python has shown the warnings of this source already.
-    with warnings.catch_warnings(action="ignore"):
-        made = compile(ast.fix_missing_locations(module), code.co_filename, "exec", 0, True)
+    made = compile(ast.fix_missing_locations(module), code.co_filename, "exec", 0, True)
     for _ in range(2):
         made = next(it for it in made.co_consts if isinstance(it, CodeType))
     return made
@@ -107,8 +108,7 @@ def _sources(function: FunctionType) -> Iterator[str]:
 def _parse(text: str) -> _File:
     file = _File([], set())
     try:
-        with warnings.catch_warnings(action="ignore"):
-            pending: list[tuple[ast.AST, str]] = [(ast.parse(text), "")]
+        pending: list[tuple[ast.AST, str]] = [(ast.parse(_TOKEN.sub(_valid_escapes, text)), "")]
     except (SyntaxError, ValueError):
         return file
 
@@ -122,6 +122,18 @@ def _parse(text: str) -> _File:
             is_member = isinstance(node, ast.ClassDef) and isinstance(child, ast.stmt)
             pending.append((child, getattr(node, "name", "") if is_member else class_name))
     return file
+
+
+def _valid_escapes(token: re.Match[str]) -> str:
+    """Doubles the backslash in `"\\d"`, of which Python has warned already.
+
+    A filter for that warning would be one of the whole process, and of its other threads.
+    """
+    prefix = (token["prefix"] or "").lower()
+    if not token["quote"] or prefix in ("r", "br", "rb", "fr", "rf", "tr", "rt"):
+        return token[0]
+    valid = "\n\r\\'\"abfnrtv01234567x" + ("" if prefix == "b" else "NuU")
+    return re.sub(r"(?s)\\(.)", lambda it: it[0] if it[1] in valid else "\\" + it[0], token[0])
 
 
 def _distance_from(code: CodeType) -> Callable[[tuple[Function, str]], tuple[int, bool]]:

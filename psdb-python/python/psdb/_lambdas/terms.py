@@ -7,11 +7,11 @@ live for an operation that needs it, such as `.year`, and is stored again in a p
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from datetime import date, datetime
 from enum import ReprEnum
 from typing import Any, NamedTuple
 
 from .._models import is_model
+from .._values import Real
 from .refusal import Refusal
 from .shapes import (
     COLLECTIONS,
@@ -25,6 +25,8 @@ from .shapes import (
     Shape,
     Unknown,
     has_live,
+    has_spelled,
+    has_times,
     is_coded,
     is_decimal,
     is_enum,
@@ -49,6 +51,10 @@ CONVERTED = (Moment, Computed, *COLLECTIONS)
 _STORE_MOMENT = """(lambda t: t and (t.isoformat() if type(t) is date
     else t.isoformat(timespec='microseconds') if t.tzinfo is None
     else t.astimezone(timezone.utc).isoformat(timespec='microseconds')[:-6] + 'Z'))"""
+
+
+# Whether a text has that form already.
+_IS_STORED = "len(t) == 27 and t[7:11:3] == '-T' and t[19] == '.' and t[26] == 'Z'"
 
 
 class Parameter(NamedTuple):
@@ -76,9 +82,11 @@ class Term(NamedTuple):
 def stored(term: Term) -> Term:
     """Returns a value in its stored form, with all that is inside it."""
     text, shape = term.text, term.shape
-    if term.is_own_time and shape.kind is datetime:
+    if term.is_own_time and shape.kind is Real.TIME:
         return Term(f"({text}[:-1] + '000Z')", shape)
-    if not has_live(shape, CONVERTED):
+    if shape.is_spelled:
+        return _respelled(term)
+    if not has_live(shape, CONVERTED) and not has_spelled(shape):
         return term
     if shape.kind is Computed:
         return Term(f"(lambda x: list(x) if type(x) is tuple else x)({text})", UNKNOWN)
@@ -111,7 +119,19 @@ def stored(term: Term) -> Term:
 
 def returned(term: Term) -> Term:
     """Returns a value as a field of a result has it. PSDB stores tuples by itself."""
-    return stored(term) if term.is_own_time or has_live(term.shape, (Moment, set)) else term
+    differs = term.is_own_time or has_spelled(term.shape) or has_live(term.shape, (Moment, set))
+    return stored(term) if differs else term
+
+
+def like_time(text: str) -> str:
+    """Returns the condition that a value of any type looks like the text of a `datetime`."""
+    return f"type({text}) is str and len({text}) > 10 and {text}[:4].isdigit()"
+
+
+def beside(term: Term, other: Shape) -> Term:
+    """Returns a value without a model, which counts as a time where `other` has one."""
+    shape = _beside(term.shape, other)
+    return term if shape == term.shape or term.encoded else Term(term.text, shape)
 
 
 def live(term: Term, keeps_none: bool = False) -> Term:
@@ -127,11 +147,11 @@ def live(term: Term, keeps_none: bool = False) -> Term:
     if not shape.is_stored or shape.kind not in (*MOMENTS, tuple, set):
         return term
 
-    if shape.kind is datetime:
+    if shape.kind is Real.TIME:
         # An outside time keeps its offset.
-        text = term.encoded(datetime.isoformat) if term.encoded else text
+        text = term.encoded(Real.TIME.isoformat) if term.encoded else text
         made = Term(f"datetime.fromisoformat({text})", MOMENT)
-    elif shape.kind is date:
+    elif shape.kind is Real.DATE:
         made = Term(f"date.fromisoformat({text})", MOMENT)
     elif shape.kind is Moment:
         made = moment(Term(text, UNKNOWN))
@@ -219,9 +239,34 @@ def unified(terms: Iterable[Term]) -> tuple[list[Term], Shape]:
     return given, join(it.shape for it in given)
 
 
+def _respelled(term: Term) -> Term:
+    """The stored form of a time that another writer may have spelled."""
+    shape = term.shape._replace(is_spelled=False)
+    if shape.kind is Real.TIME:
+        stays, shape = f"t is None or {_IS_STORED}", shape._replace(detail="fixed")
+    else:
+        stays = f"not ({like_time('t')})"
+    again = f"{_STORE_MOMENT}(datetime.fromisoformat(t))"
+    return Term(f"(lambda t: t if {stays} else {again})({term.text})", shape)
+
+
+def _beside(shape: Shape, other: Shape) -> Shape:
+    if not has_times(other):
+        return shape
+    if shape.kind is Unknown and other.kind in (list, tuple):
+        return Shape(list, (_beside(UNKNOWN, item_of(other)),), may_be_none=True)
+    if shape.kind is Unknown:
+        return shape._replace(is_spelled=other.kind in MOMENTS)
+    if shape.kind not in COLLECTIONS or other.kind not in COLLECTIONS:
+        return shape
+    is_row = len(shape.parts) == len(other.parts)
+    others = other.parts if is_row else [item_of(other)] * len(shape.parts)
+    return shape._replace(parts=tuple(map(_beside, shape.parts, others)))
+
+
 def _has_lost_zone(term: Term) -> bool:
     zone = term.shape.detail if term.shape.kind in MOMENTS else ""
-    return zone == "named" or (zone == "fixed" and not term.encoded)
+    return zone in ("named", "mixed") or (zone == "fixed" and not term.encoded)
 
 
 def _unless_none(term: Term, text: str) -> str:

@@ -11,18 +11,19 @@ from __future__ import annotations
 
 import ast
 import contextlib
-import math
 import re
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
 
-from .._models import NO_DEFAULT, fields, is_model, is_typed_dict, stored_path
-from .._values import OWN_FIELDS, OWN_TIMES
-from . import calls, shapes
+from .._models import is_model, is_typed_dict
+from .._names import alias_table
+from .._values import OWN_FIELDS, Real
+from . import calls, patches, shapes
 from .calls import Argument, Function, Spread, iterated
 from .comparisons import check_comparable, compare
+from .fields import FieldReader, added_field, field_of, key_of_path, model_of
 from .outside import Comprehension, Outside, Split, label
 from .refusal import Refusal, foreign_call
 from .shapes import (
@@ -34,12 +35,17 @@ from .shapes import (
     SCALARS,
     STR,
     UNKNOWN,
+    Either,
     Foreign,
+    Helper,
+    Helpers,
     Moment,
     Named,
     Raised,
+    Row,
     Shape,
     Unknown,
+    as_row,
     is_coded,
     is_decimal,
     is_enum,
@@ -50,7 +56,6 @@ from .shapes import (
 from .terms import (
     RESERVED,
     Encode,
-    Parameter,
     Term,
     as_text,
     check_zone,
@@ -63,8 +68,9 @@ from .terms import (
     unified,
 )
 
-#: What becomes of the result: it is used as it is, only its truth counts, or it sets fields.
-Purpose = Literal["value", "condition", "patch"]
+#: What becomes of the result: it is used as it is, only its truth counts, it sets fields, results
+#: are sorted by it, or an index has it. In "index order" a path has no default, as in an index.
+Purpose = Literal["value", "condition", "patch", "order", "index order", "index"]
 
 _SYMBOLS: dict[type, str] = {
     **{ast.Add: "+", ast.Sub: "-", ast.Mult: "*", ast.Div: "/", ast.FloorDiv: "//", ast.Mod: "%"},
@@ -79,39 +85,46 @@ _VIEWS = (KeysView, ValuesView, ItemsView)
 _DICT_METHODS = ("get", "keys", "values", "items")
 
 
-class Writer:
+class Writer(FieldReader):
     """Translates one function for the shapes of these outside values."""
 
-    def __init__(self, function: Split, values: tuple[object, ...]) -> None:
-        #: By their marks. The finished text may not use all of them.
-        self.parameters: dict[str, Parameter] = {}
+    def __init__(self, function: Split, values: tuple[object, ...], has_types: bool = True) -> None:
+        super().__init__(has_types)
         self._function = function
         self._values = values
-        self._variables: dict[str, Term] = {}
-        self._document = Term("", UNKNOWN)
+        #: Where the values of the function begin whose expression is being written.
+        self._offset = 0
+        self._variables: dict[str, Term | Helper] = {}
+        #: The names of all variables so far, and of those in the lambda itself.
+        self._names = set(function.names)
         #: Whether Python reaches the current expression for some documents only.
         self._is_conditional = False
         self._required = set(_required(function.body))
 
-    def document_lambda(self, model: type | None, purpose: Purpose) -> str:
-        """Returns the draft of the whole lambda."""
-        shape = Shape(model) if model and is_model(model) else UNKNOWN
-        self._document = self._declare(self._function.document, shape)
-        node = self._function.body
+    def document_lambda(self, model: type | Shape | None, purpose: Purpose) -> tuple[str, Shape]:
+        """Returns the draft of the whole lambda, and what a further step knows of its result."""
+        self._document = self._declare(self._function.variables[0], argument_shape(model))
+        self._is_for_index = purpose == "index"
+        head, node = f"lambda {self._document.text}", self._function.body
         if purpose == "condition":
-            return f"lambda {self._document.text}: {self._condition(node).text}"
+            return f"{head}: {self._condition(node).text}", UNKNOWN
+        if purpose != "patch" or not isinstance(model, type) or not is_model(model):
+            return _finished(head, self._term(node, is_owner=True), purpose)
 
-        body = self._term(_with_stored_keys(node, model) if purpose == "patch" else node)
-        # A time or a set that is the whole result is a key or a condition, and is not stored.
-        if body.shape.kind not in (*MOMENTS, set):
-            body = returned(body)
-        return f"lambda {self._document.text}: {body.text}"
+        renamed = patches.with_stored_keys(node, model)
+        text = returned(self._term(renamed or node)).text
+        if renamed is None:
+            text = patches.renaming(text, self._constant("names", alias_table(model)))
+        return f"{head}: {text}", UNKNOWN
 
-    def _term(self, node: ast.expr, may_be_pattern: bool = False) -> Term:
+    def _term(self, node: ast.expr, may_be_pattern: bool = False, is_owner: bool = False) -> Term:
+        """Translates an expression. Only an owner of fields keeps what is known of its fields."""
         try:
             term = self._translate(node)
             if term.shape.kind is re.Pattern and not may_be_pattern:
                 raise Refusal("a pattern is not a value; call its search, match or fullmatch")
+            if term.shape.kind in (Row, Either) and not is_owner:
+                return term._replace(shape=UNKNOWN)
             return term
         except Refusal as refusal:
             # The innermost expression that has a refused part names the place.
@@ -125,7 +138,8 @@ class Writer:
             operands = self._operands(node, self._condition)
             text = f" {_SYMBOLS[type(node.op)]} ".join(it.text for it in operands)
             return Term(f"({text})", COMPUTED)
-        return truth(self._term(node))
+        inlined = self._inlined(node, self._condition) if isinstance(node, ast.Call) else None
+        return inlined or truth(self._term(node))
 
     def _translate(self, node: ast.expr) -> Term:
         match node:
@@ -136,13 +150,17 @@ class Writer:
                 kind = type(value) if type(value) in SCALARS else COMPUTED.kind
                 return Term(f"({text})", Shape(kind))
             case ast.Name():
-                return self._variables[node.id]
+                variable = self._variables[node.id]
+                if isinstance(variable, Helper):
+                    raise Refusal("a function is not a value; call it")
+                return variable
             case ast.Attribute():
-                return self._attribute(self._term(node.value), node.attr)
+                return self._attribute(self._term(node.value, is_owner=True), node.attr)
             case ast.Subscript():
                 return self._subscript(node)
             case ast.Call():
-                return self._call(node)
+                inlined = self._inlined(node, lambda body: self._term(body, is_owner=True))
+                return inlined or self._unrolled(node) or self._call(node)
             case ast.Compare():
                 return self._compare(node)
             case ast.BoolOp():
@@ -181,19 +199,15 @@ class Writer:
                 return calls.as_term(self._argument(node))
         raise Refusal("PSDB does not have this kind of expression")
 
-    def _parameter(self, name: str, slot: int | None, encode: Encode | None) -> str:
-        parameter = Parameter(name, slot, encode)
-        known = (mark for mark, other in self.parameters.items() if other == parameter)
-        mark = next(known, f"_psdb_{len(self.parameters)}")
-        self.parameters[mark] = parameter
-        return mark
+    def _value(self, node: Outside, later: int = 0) -> Any:
+        return self._values[self._offset + node.slot + later]
 
     def _outside(self, node: Outside) -> Term:
-        value: Any = self._values[node.slot]
+        value, slot = self._value(node), self._offset + node.slot
         shape = shapes.of_value(value)
 
         def encoded(encode: Encode | None) -> str:
-            return self._parameter(node.label, node.slot, encode)
+            return self._parameter(node.label, slot, encode)
 
         if shape.kind is Raised:
             return self._raised(node, value.error)
@@ -223,20 +237,12 @@ class Writer:
         def message(raised: Raised) -> str:
             return f"{node.label} raised {type(raised.error).__name__}: {raised.error!s:.200}"
 
-        return Term(f"{{}}[{self._parameter('error', node.slot, message)}]", UNKNOWN)
-
-    def _constant(self, name: str, value: object) -> str:
-        """The text of a value that belongs to the model."""
-        is_number = type(value) is int or (type(value) is float and math.isfinite(value))
-        if is_number or type(value) in (str, bool, type(None)):
-            return repr(value)
-        shape = shapes.of_value(value)
-        return shape.detail if shape.kind is Named else self._parameter(name, None, lambda _: value)
+        return Term(f"{{}}[{self._parameter('error', self._offset + node.slot, message)}]", UNKNOWN)
 
     def _decision(self, node: ast.expr) -> bool | None:
         """The truth of an outside value. Without the branch that it excludes, indexes can serve."""
         if isinstance(node, Outside) and node.has_truth:
-            decision = self._values[node.slot + 1]
+            decision = self._value(node, 1)
             if isinstance(decision, Shape):
                 return decision is shapes.TRUE
         return None
@@ -252,17 +258,103 @@ class Writer:
 
     def _declare(self, name: str, shape: Shape) -> Term:
         text = name
-        while text in RESERVED or (text != name and text in self._function.names):
+        # The variable of a called function must not hide one that its arguments have.
+        while text in RESERVED or ((text != name or self._offset) and text in self._names):
             text += "_"
-        self._variables[name] = Term(text, shape)
-        return self._variables[name]
+        self._names.add(text)
+        term = self._variables[name] = Term(text, shape)
+        return term
+
+    def _helper(self, node: ast.expr) -> Helper | None:
+        """The function of the user that an expression stands for."""
+        value: object = self._variables.get(node.id) if isinstance(node, ast.Name) else None
+        if (
+            isinstance(node, ast.Attribute)
+            and isinstance(node.value, Outside)
+            and node.value.method
+        ):
+            node = node.value
+        value = self._value(node) if isinstance(node, Outside) else value
+        return value if isinstance(value, Helper) else None
+
+    def _inlined(self, node: ast.Call, translate: Callable[[ast.expr], Term]) -> Term | None:
+        """Writes the expression of a function of the user in place of its call."""
+        helper = self._helper(node.func)
+        if helper is None:
+            return None
+        arguments = [*node.args, *(it.value for it in node.keywords)]
+        given = [self._helper(it) or self._term(it, is_owner=True) for it in arguments]
+        names = helper.translation.split.variables
+        if len(names) != len(given) or names[len(node.args) :] != [it.arg for it in node.keywords]:
+            raise _Placed(f"{label(node)}: a function that is passed on takes one argument")
+        body = self._inside(helper, given, translate, node in self._required)
+
+        # Python computes the arguments first, and they may raise.
+        terms = (it for it in given if isinstance(it, Term) and not it.encoded)
+        texts = [it.text for it in terms if not re.fullmatch(r"\(?\w+\)?", it.text)]
+        if not texts or (len(texts) == 1 and body.text.lstrip("(").startswith(texts[0])):
+            return body
+        return Term(
+            f"([{', '.join(texts)}] and {body.text})", body.shape, is_own_time=body.is_own_time
+        )
+
+    def _inside(
+        self,
+        helper: Helper,
+        given: list[Term | Helper],
+        translate: Callable[[ast.expr], Term],
+        is_required: bool = False,
+    ) -> Term:
+        """Translates the expression of a function of the user for these arguments."""
+        function: Split = helper.translation.split
+        before = (self._offset, self._required)
+        with self._scope():
+            self._offset, self._required = (
+                helper.offset,
+                set(_required(function.body) if is_required else ()),
+            )
+            self._variables = dict(zip(function.variables, map(_reusable, given), strict=True))
+            try:
+                return translate(function.body)
+            finally:
+                self._offset, self._required = before
+
+    def _unrolled(self, node: ast.Call) -> Term | None:
+        """Writes `all(test(d) for test in tests)`, and the same with `any`, with `and` or `or`."""
+        match node:
+            case ast.Call(
+                Outside() as callee,
+                [ast.GeneratorExp(test, [loop]) | ast.ListComp(test, [loop])],
+                [],
+            ) if (
+                isinstance(loop.iter, Outside)
+                and isinstance(loop.target, ast.Name)
+                and not loop.ifs
+            ):
+                function, helpers = self._value(callee), self._value(loop.iter)
+                if not isinstance(helpers, Helpers) or not (function is any or function is all):
+                    return None
+                operands = []
+                with self._scope():
+                    for self._variables[loop.target.id] in helpers:
+                        operands.append(self._condition(test).text)
+                        self._is_conditional = True
+                if isinstance(node.args[0], ast.ListComp):
+                    return Term(f"{function.__name__}([{', '.join(operands)}])", Shape(bool))
+                text = (" and " if function is all else " or ").join(operands)
+                return Term(f"({text})" if node in self._required else f"bool({text})", Shape(bool))
+        return None
 
     def _attribute(self, owner: Term, name: str) -> Term:
         text, shape = owner.text, owner.shape
         kind: Any = shape.kind
+        if field := field_of(shape, name, by_attribute=True):
+            return self._field(owner, name, field)
+        if kind in (Row, Either):
+            added = added_field(shape, name)
+            read = f"{text}[{name!r}]" if added else f"{text}.{name}"
+            return Term(read, added or UNKNOWN, is_own_time=self._is_own_time(owner, name))
         if is_model(kind):
-            if name in fields(kind):
-                return self._field(owner, name)
             if name not in OWN_FIELDS and not is_typed_dict(kind):
                 raise Refusal(
                     f"{kind.__name__} has no stored field {name!r}; PSDB cannot compute a "
@@ -293,28 +385,15 @@ class Writer:
             f"{live(owner).text}.{name}", result, is_own_time=self._is_own_time(owner, name)
         )
 
-    def _field(self, owner: Term, name: str) -> Term:
-        field = fields(owner.shape.kind)[name]
-        key = field.stored_name
-        text = f"{owner.text}[{key!r}]"
-        # A document without the field is read with the default. PSDB's own fields are always there.
-        is_own = key in OWN_FIELDS and owner is self._document
-        if field.default is not NO_DEFAULT and not is_own:
-            text = f"{owner.text}.get({key!r}, {self._constant(name, field.default)})"
-        shape = shapes.of_annotation(field.annotation)
-        shape = shape._replace(may_be_none=shape.may_be_none and not is_own)
-        return Term(text, shape, is_own_time=self._is_own_time(owner, key))
-
-    def _is_own_time(self, owner: Term, name: object) -> bool:
-        return owner is self._document and name in OWN_TIMES
-
     def _entry(self, owner: Term, node: ast.expr) -> tuple[Term, Term]:
         """For `owner[node]`: the key, and a term with all that is known about the result."""
         key, shape = self._term(node), owner.shape
         name = node.value if isinstance(node, ast.Constant) else None
-        if is_model(shape.kind):
-            known = (it for it in fields(shape.kind).values() if it.stored_name == name)
-            result = next((shapes.of_annotation(it.annotation) for it in known), UNKNOWN)
+        if model_of(shape) or shape.kind in (Row, Either):
+            field = field_of(shape, name) if isinstance(name, str) else None
+            result = added_field(shape, name) or UNKNOWN
+            if field and field.stored_name == name:
+                result = self._shape_of(field, self._is_own_time(owner, name))
         elif shape.kind is dict:
             check_comparable(key.shape, shape.parts[0])
             result = shape.parts[1]
@@ -325,8 +404,10 @@ class Writer:
         return hashable(key), Term("", result, is_own_time=self._is_own_time(owner, name))
 
     def _subscript(self, node: ast.Subscript) -> Term:
-        owner = self._term(node.value)
+        owner = self._term(node.value, is_owner=True)
         shape = owner.shape
+        if shape.kind in MOMENTS:
+            raise Refusal("a time has no items; use its attributes, or its isoformat()")
         if shape.kind is dict and shape.detail == "defaults":
             raise Refusal("PSDB does not know the default of this dict; write .get(key, default)")
         if shape.kind is not tuple and not is_model(shape.kind):
@@ -346,7 +427,19 @@ class Writer:
             return Spread(self._term(node.value))
         if isinstance(node, ast.Lambda):
             return Function(lambda given: self._lambda(node, given))
+        if helper := self._helper(node):
+            return Function(lambda given: self._passed(helper, given))
         return self._term(node)
+
+    def _passed(self, helper: Helper, given: list[Shape]) -> tuple[str, Term]:
+        """As `_lambda`, for a function of the user that is an argument."""
+        with self._scope():
+            self._is_conditional = True
+            name = "value"
+            while name in self._names:
+                name += "_"
+            variable = self._declare(name, given[0] if given else UNKNOWN)
+            return f"lambda {variable.text}", self._inside(helper, [variable], self._term)
 
     def _lambda(self, node: ast.Lambda, given: list[Shape]) -> tuple[str, Term]:
         """Returns `lambda a, b` and the body, for arguments with these shapes."""
@@ -371,13 +464,13 @@ class Writer:
         method = callee.attr if isinstance(callee, ast.Attribute) else None
         target = callee.value if isinstance(callee, ast.Attribute) else callee
         if isinstance(target, Outside):
-            value = self._values[target.slot]
+            value = self._value(target)
             kind = shapes.of_value(value).kind
             is_own = method and kind is not Named and is_own_method(type(value), method)
             if kind is Foreign or is_own or (not method and kind not in (Named, Raised)):
                 raise _Placed(str(foreign_call(label(callee))))
         owner = (
-            self._term(target, may_be_pattern=True)
+            self._term(target, may_be_pattern=True, is_owner=method == "get")
             if method or not isinstance(target, ast.Lambda)
             else None
         )
@@ -587,20 +680,44 @@ def _required(node: ast.expr) -> Iterator[ast.expr]:
         yield node
 
 
-def _with_stored_keys(node: ast.expr, model: type | None) -> ast.expr:
-    """A patch whose keys are the stored names of the fields that it sets."""
-    if isinstance(node, ast.IfExp):
-        branches = (_with_stored_keys(it, model) for it in (node.body, node.orelse))
-        return ast.IfExp(node.test, *branches)
-    if not isinstance(node, ast.Dict):
-        return node
-    keys = [
-        ast.Constant(stored_path(model, key.value))
-        if isinstance(key, ast.Constant) and isinstance(key.value, str)
-        else key
-        for key in node.keys
-    ]
-    return ast.Dict(keys, node.values)
+def argument_shape(model: type | Shape | None) -> Shape:
+    """The shape of what a lambda gets: an instance of a model, or the result of a step."""
+    if isinstance(model, Shape):
+        return model if model.kind is Row else UNKNOWN
+    return Shape(model) if model and is_model(model) else UNKNOWN
+
+
+class PathWriter(FieldReader):
+    """Writes the lambda that reads one path, or a dict of several."""
+
+    def document_lambda(
+        self, paths: list[list[str]], is_dict: bool, shape: Shape, purpose: Purpose
+    ) -> tuple[str, Shape]:
+        """As `Writer.document_lambda`."""
+        self._document = Term("d", shape)
+        terms = [self.path(names, has_defaults=purpose != "index order") for names in paths]
+        if not is_dict:
+            return _finished("lambda d", terms[0], purpose)
+        pairs = zip(map(key_of_path, paths), map(returned, terms), strict=True)
+        return f"lambda d: {{{', '.join(f'{key!r}: {it.text}' for key, it in pairs)}}}", UNKNOWN
+
+
+def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
+    """The draft of a lambda with this body, and what a further step knows of its result."""
+    result = as_row(body.shape)
+    if body.shape.is_spelled and body.shape.kind is Real.TIME and purpose.endswith("order"):
+        body = live(body, keeps_none=True)  # An index on the field serves this form.
+    # A time or a set that is the whole result is a key or a condition, and is not stored.
+    elif body.shape.is_spelled or body.shape.kind not in (*MOMENTS, set):
+        body = returned(body)
+    return f"{head}: {body.text}", result
+
+
+def _reusable(argument: Term | Helper) -> Term | Helper:
+    """An argument whose text can stand in several places."""
+    if isinstance(argument, Term) and argument.shape.kind is Iterator:
+        return Term(f"list({argument.text})", Shape(list, argument.shape.parts))
+    return argument
 
 
 def _binary(left: Term, symbol: str, right: Term) -> Term:
@@ -644,6 +761,8 @@ def _with_stored_items(term: Term) -> Term:
 
 
 def _foreign_value(name: str, value: object) -> Refusal:
+    if isinstance(value, Helper | Helpers):
+        return _Placed(f"{name} is a function, or has some; call it, or pass it as a key")
     if callable(value):
         return _Placed(str(foreign_call(name)))
     if isinstance(value, tzinfo):

@@ -1,0 +1,117 @@
+"""The documents of `insert_many` and `insert_stream`: from an iterable or a data frame."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from . import _arguments
+from ._errors import Error, InvalidValue, PartlyDone
+from ._native import Call, Documents, stored
+from ._runner import Runner, wait
+from ._values import OWN_FIELDS, is_a
+
+# How many rows of a pandas frame are converted at once.
+_FRAME_ROWS = 1_000
+_METADATA = OWN_FIELDS - {"_id"}
+
+
+def documents_in(given: Any, model: type | None, drop_metadata: bool) -> Iterator[object]:
+    """Returns the documents to store, one by one."""
+    if isinstance(given, Mapping):
+        raise InvalidValue("this takes several documents; insert takes one")
+    documents: Iterable[object] = given
+    if is_a(type(given), "pandas", "DataFrame"):
+        documents = _pandas_rows(given)
+    elif is_a(type(given), "polars", "DataFrame"):
+        documents = map(_without_nan, given.iter_rows(named=True))
+    elif hasattr(given, "to_dict"):
+        raise InvalidValue(f"a {type(given).__name__} has no rows; pass a DataFrame or dicts")
+    if drop_metadata:
+        documents = map(_without_metadata, documents)
+    return (_arguments.document(it, model) for it in documents)
+
+
+class Stream:
+    """Inserts documents batch by batch, and counts them."""
+
+    def __init__(
+        self, target: Documents, documents: Iterator[object], decode: Callable[[Any], list[str]]
+    ):
+        self._target = target
+        self._documents = documents
+        self._decode = decode
+        self._count = 0
+
+    def run(self, run: Runner) -> int:
+        """Inserts all, or returns a coroutine that does."""
+        if run is not wait:
+            return self._run_later(run)  # type: ignore[return-value]
+        try:
+            while call := self._next_call():
+                wait(call, self._add)
+        except Error as error:
+            raise self._after_others(error) from error.__cause__
+        return self._count
+
+    async def _run_later(self, run: Any) -> int:
+        try:
+            while call := self._next_call():
+                await run(call, self._add)
+        except Error as error:
+            raise self._after_others(error) from error.__cause__
+        return self._count
+
+    def _next_call(self) -> Call | None:
+        try:
+            return self._target.insert_next(self._documents, self._count)
+        except Exception as error:
+            error.add_note(f"{self._count} documents were inserted before")
+            raise
+
+    def _add(self, reply: object) -> None:
+        self._count += len(self._decode(reply))
+
+    def _after_others(self, error: Error) -> Error:
+        if self._count == 0:
+            return error
+        changed = self._count + error.details.get("changed", 0)
+        partly = PartlyDone(f"{changed} documents were inserted, then: {error}")
+        partly.outcome, partly.__cause__ = "unknown", error
+        partly.details = {**error.details, "changed": changed, "first": self._count}
+        return partly
+
+
+def _pandas_rows(frame: Any) -> Iterator[object]:
+    # An index with a name is data, as after `set_index` and `groupby`.
+    if any(name is not None and name not in frame.columns for name in frame.index.names):
+        frame = frame.reset_index()
+    if not frame.columns.is_unique:
+        raise InvalidValue("two columns of the frame have the same name; rename one")
+    for start in range(0, len(frame), _FRAME_ROWS):
+        yield from map(_without_nan, frame.iloc[start : start + _FRAME_ROWS].to_dict("records"))
+
+
+def _without_nan(value: Any) -> object:
+    if isinstance(value, float):
+        return None if math.isnan(value) else value
+    if value is None or isinstance(value, str | int):
+        return value
+    if isinstance(value, dict):
+        return {name: _without_nan(item) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_without_nan(item) for item in value]
+    if is_a(type(value), "numpy", "ndarray") and value.dtype.kind not in "mM":
+        return _without_nan(value.tolist())
+    is_missing = type(value).__name__ in ("NaTType", "NAType")
+    return (
+        None if is_missing or (is_a(type(value), "numpy", "floating") and value != value) else value
+    )
+
+
+def _without_metadata(document: object) -> object:
+    fields = document if isinstance(document, Mapping) else stored(document)
+    if not isinstance(fields, Mapping):
+        return document
+    return {name: value for name, value in fields.items() if name not in _METADATA}

@@ -1,0 +1,140 @@
+"""Reads the fields of models: under their stored names, and with their defaults.
+
+A path such as "home.zip_code" means the same as the attributes in a lambda, except that it is None
+where a parent is None or missing.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from .._models import NO_DEFAULT, Field, fields, is_model
+from .._names import stored_names
+from .._native import path_texts
+from .._values import OWN_FIELDS, OWN_TIMES
+from . import shapes
+from .refusal import Refusal
+from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
+from .terms import Encode, Parameter, Term
+
+
+class FieldReader:
+    """Writes the reads of one lambda, and keeps its parameters."""
+
+    def __init__(self, has_types: bool) -> None:
+        #: By their marks. The finished text may not use all of them.
+        self.parameters: dict[str, Parameter] = {}
+        #: Whether it reads a field that its model allows to be missing.
+        self.has_defaults = False
+        self._document = Term("", UNKNOWN)
+        #: Without types, a field has only its stored name and its default.
+        self._has_types = has_types
+        self._is_for_index = False
+
+    def finished(self) -> FieldReader:
+        """Returns what a text needs, without the outside values that a writer has."""
+        kept = FieldReader(self._has_types)
+        kept.parameters, kept.has_defaults = self.parameters, self.has_defaults
+        return kept
+
+    def path(self, names: list[str], has_defaults: bool) -> Term:
+        """Returns the value at a path in the document."""
+        term = self._document
+        for name in names:
+            field = field_of(term.shape, name)
+            key = field.stored_name if field else name
+            is_own = term is self._document and key in OWN_FIELDS
+            default = field.default if field and has_defaults and not is_own else None
+            if default is not None and default is not NO_DEFAULT:
+                text = f"{term.text}.get({key!r}, {self._constant(name, default)})"
+                if term is not self._document:
+                    text = f"(None if {term.text} is None else {text})"
+            else:
+                parent = term.text if term is self._document else f"({term.text} or {{}})"
+                text = f"{parent}.get({key!r})"
+            self.has_defaults = bool(field and not field.is_required)
+            shape = self._shape_of(field, is_own) if field else added_field(term.shape, name)
+            term = Term(text, (shape or UNKNOWN)._replace(may_be_none=True))
+        return term
+
+    def _parameter(self, name: str, slot: int | None, encode: Encode | None) -> str:
+        parameter = Parameter(name, slot, encode)
+        known = (mark for mark, other in self.parameters.items() if other == parameter)
+        mark = next(known, f"_psdb_{len(self.parameters)}")
+        self.parameters[mark] = parameter
+        return mark
+
+    def _constant(self, name: str, value: object) -> str:
+        """The text of a value that belongs to the model."""
+        is_number = type(value) is int or (type(value) is float and math.isfinite(value))
+        if is_number or type(value) in (str, bool, type(None)):
+            return repr(value)
+        shape = shapes.of_value(value)
+        return shape.detail if shape.kind is Named else self._parameter(name, None, lambda _: value)
+
+    def _field(self, owner: Term, name: str, field: Field) -> Term:
+        key = field.stored_name
+        text = f"{owner.text}[{key!r}]"
+        # A document without the field is read with the default. PSDB's own fields are always there.
+        is_own = key in OWN_FIELDS and owner is self._document
+        if field.default is not NO_DEFAULT and not is_own:
+            self.has_defaults = True
+            text = f"{owner.text}.get({key!r}, {self._constant(name, field.default)})"
+        return Term(text, self._shape_of(field, is_own), is_own_time=self._is_own_time(owner, key))
+
+    def _shape_of(self, field: Field, is_own: bool) -> Shape:
+        shape = shapes.of_annotation(field.annotation)
+        if is_own or self._is_for_index:
+            shape = as_indexed(shape)._replace(may_be_none=shape.may_be_none and not is_own)
+        return shape if self._has_types else as_row(shape)
+
+    def _is_own_time(self, owner: Term, name: object) -> bool:
+        return owner is self._document and name in OWN_TIMES
+
+
+def added_field(shape: Shape, name: object) -> Shape | None:
+    """The shape of a field that a step has added."""
+    return shape.parts[1 + shape.names.index(str(name))] if name in shape.names else None
+
+
+def model_of(shape: Shape) -> Any:
+    """The model that has the fields of a value, if it has only one."""
+    kind = shape.parts[0].kind if shape.kind is Row else shape.kind
+    return kind if is_model(kind) else None
+
+
+def field_of(shape: Shape, name: str, by_attribute: bool = False) -> Field | None:
+    """The field with this stored name or this name in Python, or only with the latter."""
+    if shape.kind is Either:
+        found = [it for part in shape.parts if (it := field_of(part, name, by_attribute))]
+        if len({it.stored_name for it in found}) > 1:
+            raise Refusal(f"the models of this union store {name!r} under different names")
+        annotation: Any = found[0].annotation if found else None
+        if any(
+            shapes.of_annotation(it.annotation) != shapes.of_annotation(annotation) for it in found
+        ):
+            annotation = Any
+        # A missing field may be that of another model, which has no such attribute.
+        is_everywhere = len(found) == len(shape.parts) and all(
+            it.default == found[0].default for it in found
+        )
+        default = found[0].default if is_everywhere else NO_DEFAULT
+        return found[0]._replace(annotation=annotation, default=default) if found else None
+
+    model = None if name in shape.names else model_of(shape)
+    known = fields(model) if model else {}
+    by_stored = (it for it in known.values() if it.stored_name == name and not by_attribute)
+    return next(by_stored, known.get(name))
+
+
+def warn_of_unknown(shape: Shape, names: list[str]) -> None:
+    """Warns if a path has a name that its model lacks."""
+    while names and (added := added_field(shape, names[0])):
+        shape, names = added, names[1:]
+    stored_names(model_of(shape), names)
+
+
+def key_of_path(names: list[str]) -> str:
+    """The key of a path in the dict that `select` makes of several."""
+    return names[0] if len(names) == 1 else path_texts(names)[0]
