@@ -243,6 +243,16 @@ async fn each_step_and_each_aggregate_has_its_meaning() {
 }
 
 #[tokio::test]
+async fn the_last_message_has_the_notes() {
+    let node = Node::start(&[]).await;
+    let request = of_films([Step::Select(of("d.get('m')"))]);
+    let note = node.answer(request.clone()).await.expect("it is valid").1.note.expect("a note");
+    assert!(note.ends_with("has the field 'm'"), "{note}");
+    let strict = node.run(v1::RunPipelineRequest { strict: true, ..request }).await;
+    assert!(strict.expect_err("it is strict").message().ends_with(&note));
+}
+
+#[tokio::test]
 async fn options_are_those_of_queries() {
     let node = Node::start(&[]).await;
     let request = v1::RunPipelineRequest {

@@ -27,7 +27,7 @@ use crate::query::pipeline::{
 };
 use crate::query::{Lambda, PlanTree};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, FieldPath, GroupId, Result, Value, read_field_path};
+use crate::types::{Error, Feature, FieldPath, Result, Value, read_field_path};
 
 /// The most bytes of documents that one pipeline sends to the shards for its joins.
 const SENT_BYTES: u64 = 4 << 20;
@@ -74,9 +74,9 @@ impl Request {
         let router = database.router();
         let mut plan = Plan::new(spec, router.programs(), router.env())?;
         database.check_name()?;
-        // The level comes with the first map.
+        // The first map brings the level, however long a new connection takes.
         router.shard_count(router.deadline(database.timeout())).await?;
-        plan.asks_for_fields = router.is_known_to_have(GroupId::METADATA, Feature::NamedFields);
+        plan.asks_for_fields = router.seems_to_have(Feature::NamedFields).await;
 
         let mut source = Reader { database: database.clone(), max_age: *max_age };
         if loads && matches!(database.scope(), Scope::OneMoment) && spec.joined().next().is_some() {

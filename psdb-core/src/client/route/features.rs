@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::router::RouterCore;
+use super::router::{REFRESH_TIMEOUT, RouterCore};
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::calls::MasterCall as _;
@@ -38,8 +38,14 @@ impl RouterCore {
             || feature.exists_at(self.ask_level(group, deadline).await?))
     }
 
+    /// Whether all nodes have a feature. Without a quick answer of the masters, they do not.
+    pub(crate) async fn seems_to_have(&self, feature: Feature) -> bool {
+        let asking = self.supports(GroupId::METADATA, feature, self.deadline(REFRESH_TIMEOUT));
+        asking.await.unwrap_or(false)
+    }
+
     /// Whether a group is known to have a feature. No node is asked.
-    pub(crate) fn is_known_to_have(&self, group: GroupId, feature: Feature) -> bool {
+    pub(super) fn is_known_to_have(&self, group: GroupId, feature: Feature) -> bool {
         self.levels.0.lock().get(&group).is_some_and(|level| feature.exists_at(*level))
     }
 

@@ -48,7 +48,7 @@ use crate::types::{Address, Error, Feature, GroupId, Outcome, RequestId, Result,
 /// How old a copy of a database's settings may be when a query uses it.
 pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
 /// How long a request waits for a newer copy before it goes on with the old one.
-const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
+pub(super) const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long one attempt to get a page of results may take. Workers keep an answer that no client
 /// has fetched for at most half of this time.
 const PAGE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
