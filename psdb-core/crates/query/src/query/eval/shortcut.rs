@@ -6,8 +6,8 @@
 //! float) the evaluation decides. It knows which comparisons raise an exception and which values
 //! are equal.
 //!
-//! `datetime.fromisoformat(d["at"]) > time` has one too, if it stands among few tests. Among many, a
-//! rule would then pass a limit of steps at which an earlier release stops.
+//! `datetime.fromisoformat(d["at"]) > time` has one too, if it stands among few tests. Among many,
+//! a rule would then pass a limit of steps at which an earlier release stops.
 //!
 //! Invariant: a shortcut returns what the evaluation would return.
 //!

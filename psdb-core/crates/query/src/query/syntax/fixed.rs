@@ -68,6 +68,9 @@ impl Finder<'_> {
                     left = right;
                 }
             }
+            Kind::Comprehension(parts) => {
+                parts.clauses.iter_mut().for_each(|it| self.fix_if_container(&mut it.source));
+            }
             _ => {}
         }
         node.visit_parts(&mut |part| self.search(part));

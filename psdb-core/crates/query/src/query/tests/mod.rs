@@ -2,6 +2,7 @@
 
 mod bounds;
 mod compiler;
+mod explicit;
 mod language;
 mod now;
 mod parameters;

@@ -17,8 +17,8 @@ fn document() -> EncodedDocument {
 /// The values that a client sends with a filter.
 fn sent(programs: &Programs, filter: Lambda, now: Timestamp) -> Bindings {
     let mut arguments = Arguments::default();
-    let text = arguments.take(Purpose::Filter, filter);
-    arguments.check(programs, [Some(&text), None, None], now).unwrap()
+    let mut text = arguments.take(Purpose::Filter, filter);
+    arguments.check(programs, [Some(&mut text), None, None], now).unwrap()
 }
 
 /// The value of a lambda on a worker, which is also that of its text with constants.

@@ -80,7 +80,7 @@ fn field() -> impl Strategy<Value = String> {
         1 => prop::sample::select(FIELDS.to_vec()).prop_map(|f| format!("d.{f}")),
         2 => prop::sample::select(vec![
             "d['c']['x']", "d.get('c', {}).get('x')", "d.c.x", "d['c'].get('x', 1)", "d.get('a', [])",
-            "d.get('a', ['a', 1])",
+            "d.get('a', ['a', 1])", "(d.get('c') or {}).get('x')", "(d['c'] or {})['x']",
         ]).prop_map(str::to_owned),
         2 => (prop::sample::select(FIELDS.to_vec()), computed()).prop_map(|(f, c)| format!("d.get('{f}', {c})")),
     ]
@@ -112,6 +112,10 @@ fn condition() -> impl Strategy<Value = String> {
         1 => (field(), prop::collection::vec(constant(), 1..4))
             .prop_map(|(f, values)| format!("{f} in {{{}}}", values.join(", "))),
         2 => (constant(), field()).prop_map(|(v, f)| format!("{v} in {f}")),
+        2 => ("any|all", field(), prop::collection::vec(constant(), 0..4))
+            .prop_map(|(each, f, all)| format!("{each}(t in {f} for t in [{}])", all.join(", "))),
+        2 => ("any|all", comparator(), constant(), field(), "( if x)?")
+            .prop_map(|(each, c, v, f, only)| format!("{each}(x {c} {v} for x in {f}{only})")),
         1 => (field(), prefix()).prop_map(|(f, p)| format!("{f}.startswith('{p}')")),
         1 => (field(), prefix()).prop_map(|(f, p)| format!("{f}.startswith(('{p}', 'b'))")),
         1 => field().prop_map(|f| format!("{f} is None")),
@@ -132,6 +136,50 @@ fn predicate() -> impl Strategy<Value = String> {
             parts.join(if and { " and " } else { " or " })
         })
     })
+}
+
+/// The text of a time near a new year, in any form that `fromisoformat` reads.
+fn time() -> impl Strategy<Value = String> {
+    let day = "2020-12-3[01]|2021-01-0[1-4]|2020123[01]|2021010[1-4]|2020-W53-[3-7]|2021W011";
+    let clock = "[T ](00|11|23)(:00|:59:59\\.5|3000)?(Z|\\+00:00|\\+23:30|-23:30|\\+0530|-08)?";
+    (day, prop::option::weighted(0.9, clock)).prop_map(|(day, it)| day + &it.unwrap_or_default())
+}
+
+/// A document whose field `a` mostly has a time.
+fn timed_body() -> impl Strategy<Value = String> {
+    let time = || time().prop_map(|text| format!("\"{text}\""));
+    let listed = time().prop_map(|it| format!("[{it}]"));
+    (prop_oneof![12 => time(), 1 => value(), 1 => listed], 0..3)
+        .prop_map(|(a, b)| format!("\"a\": {a}, \"b\": {b}"))
+}
+
+fn question_about_times() -> impl Strategy<Value = Question> {
+    const AT: &str = "datetime.fromisoformat(d['a'])";
+    let read = || time().prop_map(|text| format!("datetime.fromisoformat('{text}')"));
+    let compared = || ("==|<|<=|>|>=|!=", read());
+    let condition = prop_oneof![
+        4 => compared().prop_map(|(c, t)| format!("{AT} {c} {t}")),
+        2 => (read(), compared()).prop_map(|(s, (c, t))| format!("{s} <= {AT} {c} {t}")),
+        1 => (read(), read()).prop_map(|(s, t)| format!("{AT} in ({s}, {t})")),
+        1 => compared().prop_map(|(c, t)| format!("{AT}.date() {c} {t}.date()")),
+        1 => compared().prop_map(|(c, t)| format!("date.fromisoformat(d['a']) {c} {t}.date()")),
+        1 => compared()
+            .prop_map(|(c, t)| format!("any(datetime.fromisoformat(x) {c} {t} for x in d['a'])")),
+        1 => time().prop_map(|text| format!("d['a'] > '{text}'")),
+        2 => "d\\['b'\\] == [01]|True",
+    ];
+    let filter = (prop::collection::vec(condition, 1..3), " and | or ");
+    let key =
+        prop::sample::select(vec![AT, "d['a']", "d.get('a') and datetime.fromisoformat(d.a)"]);
+    let order = prop::option::of((key.prop_map(str::to_owned), any::<bool>()));
+    (filter, order, prop::option::weighted(0.7, 0..9_u64), 1..9_usize).prop_map(
+        |((parts, word), order, limit, page)| Question {
+            filter: parts.join(&word),
+            order,
+            limit,
+            page,
+        },
+    )
 }
 
 /// A query with its page size.
@@ -368,6 +416,26 @@ proptest! {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+
+    #[test]
+    fn an_index_of_texts_changes_no_answer_about_their_times(
+        bodies in prop::collection::vec(timed_body(), 0..40),
+        indexes in prop::sample::select(vec!["a", "b,a", "a,b", "a;b"]),
+        questions in prop::collection::vec(question_about_times(), 4),
+    ) {
+        let scanned = Memory::new(&bodies, None);
+        let indexed = Memory::new(&bodies, Some(indexes));
+        for question in &questions {
+            let (expected, filter) = (answer(&scanned, question), compile(&question.filter));
+            let counted = |source| count(source, Some(&filter)).map(|it| it.count).ok();
+            let sources = [indexed.clone().with_inflated_count(), indexed.clone().with_inflated_bytes()];
+            for source in sources.iter().chain([&indexed]) {
+                prop_assert_eq!(&answer(source, question), &expected, "{:?}", question);
+                prop_assert_eq!(&answer_by_places(source, question), &expected, "{:?}", question);
+                prop_assert_eq!(counted(source), counted(&scanned), "{:?}", question);
+            }
+        }
+    }
 
     /// The filter asks for an element of an array, and for values of further fields of the same
     /// index.
