@@ -28,7 +28,9 @@ def optional(source: str, result: Any) -> Any:
     """The value of a lambda; null for a missing field."""
     try:
         return function(source)(result)
-    except KeyError:
+    except KeyError as error:
+        if not isinstance(error.args[0], str):
+            raise
         return None
 
 

@@ -143,8 +143,8 @@ fn the_first_of_two_equal_values_wins_across_batches() {
     let (mut shell, file) = (shell(&directory), directory.path().join("lines.ndjson"));
     let line = |n: u32| format!("{{\"n\": {n}, \"seat\": {}}}\n", n - u32::from(n == 26_000));
     std::fs::write(&file, (0..34_000).map(line).collect::<String>()).expect("writes");
-    // The second index has values only once a document has its metadata.
-    for (name, index) in [("plain", "seat"), ("versioned", "seat,_version")] {
+    // The values of a lambda are not known before a document is stored.
+    for (name, index) in [("plain", "seat"), ("computed", "'lambda d: d.seat + 1'")] {
         shell.done(&format!("create {name} shards=1"));
         shell.done(&format!("use {name}"));
         shell.done(&format!("index create {index} unique"));

@@ -238,8 +238,9 @@ mod tests {
 
     fn count() -> ShardEnvelope {
         let mut arguments = Arguments::default();
-        let text = arguments.take(Purpose::Filter, lambda("lambda d: d['n'] == n").bind("n", &7));
-        let texts = [Some(text.as_str()), None, None];
+        let filter = lambda("lambda d: d['n'] == n").bind("n", &7);
+        let mut text = arguments.take(Purpose::Filter, filter);
+        let texts = [Some(&mut text), None, None];
         let bindings = arguments.check(&Programs::default(), texts, Timestamp(0)).unwrap();
         let (database, filter) = (DatabaseId(1), Some(text));
         Count { database, handle: 2, filter, deny_full_scan: false }.bound(&bindings).into()
@@ -256,7 +257,7 @@ mod tests {
                     bindings: if chosen & 2 == 0 { Bindings::default() } else { bindings },
                     max_age: (chosen & 4 != 0).then_some(Duration::from_secs(5)),
                     read_from: read_from.clone(),
-                    is_feed_snapshot: false,
+                    ..RequestOptions::default()
                 };
                 let envelope = Envelope { request, options };
                 let nested = envelope.to_nested_frame();
@@ -270,6 +271,15 @@ mod tests {
     }
 
     #[test]
+    fn named_fields_come_before_the_hints() {
+        let mut envelope = count();
+        let unseen = Unseen { step: 2, fields: vec![vec!["made".into()]], ..Unseen::default() };
+        envelope.options.named_fields = Some(vec![unseen]);
+        envelope.options.is_feed_snapshot = true;
+        assert_eq!(ShardEnvelope::from_frame(&envelope.to_frame()), Ok(envelope));
+    }
+
+    #[test]
     fn only_an_unknown_hint_is_ignored() {
         let (request, age) = (ShardRequest::ReadIndex, Duration::from_secs(5));
         let with = |bit: u64| {
@@ -277,7 +287,7 @@ mod tests {
             ShardEnvelope::from_frame(&frame::encode_as(ENVELOPE_VERSION, &payload))
         };
         assert_eq!(with(1 << 34).map(|it| it.options.max_age), Ok(Some(age)));
-        assert!(matches!(with(1 << 4), Err(FrameError::Payload(_))));
+        assert!(matches!(with(1 << 5), Err(FrameError::Payload(_))));
         assert!(matches!(with(1 << 31), Err(FrameError::Payload(_))));
     }
 

@@ -294,3 +294,21 @@ async fn a_query_stops_when_no_client_waits_for_it() {
 
     cluster.close().await.expect("closes");
 }
+
+#[tokio::test]
+async fn equal_objects_are_one_key_and_descending_alone_reverses_the_ids() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let items = cluster.client().create_database("items").shards(3).await.expect("creates");
+    let key = |n| if n % 2 == 0 { json!({"a": 1, "b": 2}) } else { json!({"b": 2.0, "a": true}) };
+    let documents: Vec<_> = (0..9).map(|n| json!({"_id": n.to_string(), "k": key(n)})).collect();
+    items.insert_many(documents).await.expect("is sent");
+
+    let groups = items.group("lambda d: d.k", Aggregate::Count).await.expect("it begins");
+    assert_eq!(groups.try_collect::<Vec<_>>().await.expect("it runs").len(), 1);
+    let values = items.distinct("lambda d: d.k").await.expect("it begins");
+    assert_eq!(values.try_collect::<Vec<_>>().await.expect("it runs").len(), 1);
+
+    let last = items.find_all().descending().skip(1).limit(3).await.expect("it begins");
+    let last: Vec<Document> = last.try_collect().await.expect("it runs");
+    assert_eq!(last.iter().map(|it| it.id().as_str()).collect::<String>(), "765");
+}

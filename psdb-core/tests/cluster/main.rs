@@ -56,6 +56,7 @@ mod pages;
 mod parameters;
 mod partitions;
 mod pipeline_model;
+mod pipeline_notes;
 mod pipelines;
 mod placement;
 mod power_loss;

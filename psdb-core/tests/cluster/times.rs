@@ -3,8 +3,11 @@
 
 use psdb_core::client::Group;
 use psdb_core::query::Aggregate;
+use psdb_core::query::pipeline::{SortKey, Summary};
 use psdb_core::{Cluster, Database, Document, Value};
 use serde_json::json;
+
+use super::pipelines::results;
 
 const AT: &str = "lambda d: datetime.fromisoformat(d['at'])";
 /// Minutes east of UTC.
@@ -177,4 +180,21 @@ async fn times_without_an_offset_are_different_values() {
     let distinct = notes.distinct(both).await.expect("finds");
     let distinct: Vec<Group> = distinct.try_collect().await.expect("reads");
     assert_eq!(distinct.len(), 3, "{distinct:?}");
+}
+
+#[tokio::test]
+async fn a_time_of_one_step_is_a_time_for_the_next() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let events = filled(&cluster, 3).await;
+    let timed = || events.pipeline().set("t", AT);
+    let (t, minute) = ("lambda d: d['t']", "lambda d: d['minute']");
+    let in_minutes = "lambda d: (d.last - d.first).total_seconds() / 60";
+
+    let by_minute = timed().sort([SortKey::ascending(minute)]).select("lambda d: d._id");
+    let by_time = timed().sort([SortKey::ascending(t)]).select("lambda d: d._id");
+    assert_eq!(results(by_time).await, results(by_minute).await);
+    let groups = timed().group(Summary::by("t", t)).group(Summary::all().count("n"));
+    assert_eq!(results(groups).await.expect("runs"), r#"[{"n": 20}]"#);
+    let span = timed().group(Summary::all().min("first", t).max("last", t)).select(in_minutes);
+    assert_eq!(results(span).await.expect("runs"), "[570.0]");
 }

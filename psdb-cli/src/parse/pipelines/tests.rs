@@ -34,7 +34,7 @@ fn each_step_is_that_of_rust() {
         ("where lambda d: d['a'] in (1, 2)", Step::Filter("lambda d: d['a'] in (1, 2)".into())),
         ("select 'lambda d: 1'", Step::Select("lambda d: 1".into())),
         ("select 'Major Genre'", Step::Select(field("Major Genre"))),
-        ("select a.b", Step::Select(r#"lambda d: d.get("a", {}).get("b")"#.into())),
+        ("select a.b", Step::Select(r#"lambda d: (d.get("a") or {}).get("b")"#.into())),
         ("set '\"a.b\"' c", Step::Set { name: "a.b".into(), value: field("c") }),
         ("unnest a", Step::Unnest { list: field("a"), name: None }),
         ("unnest a as b", Step::Unnest { list: field("a"), name: Some("b".into()) }),

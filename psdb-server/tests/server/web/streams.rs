@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Answer, JSON, start};
 use crate::support::deadline::eventually;
@@ -36,6 +36,30 @@ async fn a_late_error_is_in_the_last_line_and_breaks_off_a_file() {
     assert_eq!(web.json("POST DB/query", &raising(299)).await.end(), "200 LAMBDA_RAISED");
     let file = web.json("POST DB/export", &format!(r#"{{"query": {}}}"#, raising(299))).await;
     assert_eq!((file.status, file.is_whole), (200, false));
+}
+
+#[tokio::test]
+async fn an_export_says_how_many_documents_it_has_skipped() {
+    let (web, _node) = start(&[]).await;
+    let lines: Vec<_> = (0..40).map(|n| format!(r#"{{"n":{n},"t":"{n:60000}"}}"#)).collect();
+    web.send("POST DB/import", &[LINES], lines.join("\n")).await;
+    let query = |select| format!(r#""query": {{"filter": "lambda d: 1 / (d.n % 20)"{select}}}"#);
+
+    let short = format!("{{{}}}", query(r#", "select": "lambda d: d.n""#));
+    for body in [short, format!(r#"{{{}, "skipped_first": true}}"#, query(""))] {
+        let file = web.json("POST DB/export", &body).await;
+        assert_eq!(
+            (file.header("x-skipped-documents"), file.body.lines().count()),
+            (Some("2"), 38)
+        );
+    }
+
+    let long = format!("{{{}}}", query(""));
+    let mut stream = web.begin("POST DB/export", &[JSON, "TE: trailers"], long.len()).await;
+    stream.write_all(long.as_bytes()).await.expect("it reads");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.expect("it is text");
+    assert!(answer.ends_with("\r\n0\r\nx-skipped-documents: 2\r\n\r\n"));
 }
 
 #[tokio::test]
