@@ -30,6 +30,7 @@ class Job:
     invoice: int
     article: str
     state: str = "new"
+    worker: str | None = None
 
 
 class Shop:

@@ -15,7 +15,7 @@ use crate::reply::{Reply, data};
 use crate::rows::{Rows, Source};
 use crate::specs::{Query, Steps, Write};
 
-/// A batch of a stream ends with this many documents, or with the one that brings it to these bytes.
+/// A batch of a stream ends with this many documents, or with the one that reaches these bytes.
 const BATCH_DOCUMENTS: usize = 8_000;
 const BATCH_BYTES: usize = 4 << 20;
 

@@ -12,6 +12,7 @@ import re
 import subprocess
 import sys
 import textwrap
+import warnings
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, timedelta, timezone
@@ -78,7 +79,17 @@ def python(*arguments, typed=None, **environment):
 
 
 def helper(value):
-    return value
+    """PSDB cannot translate this, since it has two statements."""
+    result = value
+    return result
+
+
+def is_since(year, since=1980):
+    return year >= since
+
+
+def endless(f):
+    return endless(f)
 
 
 # Values from outside
@@ -95,6 +106,51 @@ def test_closures_globals_defaults_attributes_and_items(films):
         lambda f: f["title"] == " ALIEN".strip().title() or f["year"] in range(since - 30, since),
         lambda f: f"{f['title']!r:>{since // 197}}{since}" == "   'Alien'1970",
     )
+
+
+def test_a_lambda_calls_functions_of_the_user(films):
+    class Era:
+        end = 1980
+
+        def has(self, f):
+            return f["year"] < self.end
+
+    def titled(letter):
+        return lambda f: f["title"].startswith(letter)
+
+    era, tests = Era(), [titled("A"), lambda f: is_since(f["year"], since=1970)]
+    check(
+        films,
+        lambda f: is_since(f["year"]),
+        lambda f: era.has(f) and not tests[0](f),
+        lambda f: all(test(f) for test in tests),
+        lambda f: max([1979, f["year"]], key=is_since) == 1985,
+        lambda year: is_since(year["year"]) is is_since(1990),
+    )
+    before = ids(films, lambda f: era.has(f))
+    era.end = 1950
+    assert (before, ids(films, lambda f: era.has(f))) == ("ac", "c")
+
+
+def test_a_replaced_class_of_times_changes_nothing(films, monkeypatch):
+    class Frozen(datetime):
+        """As that of freezegun."""
+
+    later = Frozen(2020, 5, 17, 13, tzinfo=timezone(timedelta(hours=2)))
+    for name, module in [*sys.modules.items()]:
+        if name == "datetime" or name.startswith("psdb."):
+            if getattr(module, "datetime", None) is datetime:
+                monkeypatch.setattr(module, "datetime", Frozen)
+    assert ids(films, lambda f: f["at"] > later) == "ab"
+    assert ids(films, lambda f: f["at"] == NOON) == "a"
+
+
+def test_translating_leaves_the_filters_of_warnings_alone(load, monkeypatch):
+    module = load("function = lambda f: f['year'] > 1")
+    monkeypatch.delattr(warnings, "catch_warnings")
+    before = [*warnings.filters]
+    assert translate(module.function)[0] == "lambda f: f['year'] > 1"
+    assert warnings.filters == before
 
 
 def test_each_call_sees_the_present_values_in_the_same_text(films):
@@ -314,9 +370,10 @@ def test_a_patch_stores_values_by_the_rule(films):
 
 def test_indexes_serve_real_lambdas(films):
     films.insert_many(
-        {"title": str(n), "year": n, "tags": [n], "at": NOON.replace(1000 + n)} for n in range(900)
+        {"title": str(n), "year": n, "tags": [n], "items": [], "at": NOON.replace(1000 + n)}
+        for n in range(900)
     )
-    films.create_index(lambda f: datetime.fromisoformat(f["at"]), name="time")
+    films.create_index(lambda f: [i.get("sku") for i in f["items"]], name="skus")
     since, years, tag, nothing = 1970, {1979, 1985}, "war", None
     for index, function in [
         ("year", lambda f: f["year"] > since),
@@ -330,9 +387,21 @@ def test_indexes_serve_real_lambdas(films):
         ("at", lambda f: f["at"] > NOON),
         ("at", lambda f: f["at"] in [NOON]),
         ("at", lambda f: f["at"] > datetime.now(UTC) - timedelta(days=1)),
-        ("time", lambda f: datetime.fromisoformat(f["at"]) > NOON),
+        ("year", lambda f: is_since(f["year"], since)),
+        ("tags", lambda f: any(t in f["tags"] for t in years)),
+        ("tags", lambda f: all(t in f["tags"] for t in [tag, since])),
+        ("skus", lambda f: any(i["sku"] == tag for i in f["items"])),
     ]:
         assert f"index {index} where" in str(films.explain(function)), translate(function)
+
+    films.create_index(lambda f: datetime.fromisoformat(f["at"]), name="time")
+    assert "index time where" in str(films.explain(lambda f: f["at"] > NOON))
+
+
+def test_an_index_into_an_array_has_a_warning(films):
+    films.insert({"items": [{"sku": 1}]})
+    with pytest.warns(UserWarning, match=r'lambda d: \[i.get\("sku"\) for i in d\["items"\]\]'):
+        films.create_index("items.sku")
 
 
 def test_a_rule_or_an_index_cannot_keep_the_present_time(films):
@@ -379,6 +448,7 @@ def wrapper(*arguments):
     [
         (lambda f: helper(f["year"]), r"cannot call 'helper'.*test_lambdas.py, line \d+"),
         (lambda f: f["year"] > helper(1), "cannot call 'helper'"),
+        (lambda f: endless(f), "calls itself"),
         (lambda f: OBJECT.helper(f), "cannot call 'OBJECT.helper'"),
         (lambda f: os.path.exists(f["title"]), "cannot call 'os.path.exists'"),
         (lambda f: sorted(f["tags"], key=helper), "cannot call 'helper'"),

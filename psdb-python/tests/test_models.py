@@ -311,3 +311,53 @@ def test_names_of_python_stand_for_the_aliases_of_pydantic(psdb_client):
 
     with pytest.raises(psdb.InvalidValue, match="validate_by_name"):
         users.with_model(Nested).insert(Nested(p=[4]))
+
+
+@dataclass
+class Cash:
+    amount: int
+
+
+@dataclass
+class Card:
+    amount: int
+    bank: str
+
+
+@dataclass
+class Booking:
+    paid: Cash | Card
+    seats: int = 2
+
+
+def test_a_union_is_read_as_the_type_that_loses_no_field(psdb_client):
+    bookings = psdb_client.create("bookings", model=Booking)
+    for booking in Booking(Card(5, "north")), Booking(Cash(5)):
+        assert bookings.get(bookings.insert(booking)) == booking
+
+
+def test_paths_and_later_steps_have_the_defaults_of_the_model(psdb_client):
+    bookings = psdb_client.create("bookings", model=Booking)
+    psdb_client["bookings"].insert_many(
+        [{"paid": {"amount": 3}}, {"paid": {"amount": 4}, "seats": 1}]
+    )
+    later = bookings.pipeline().set(n="paid.amount").join("bookings", "_id", name="same")
+    sums = {
+        "path": psdb.aggregates.sum("seats"),
+        "attribute": psdb.aggregates.sum(lambda t: t.seats),
+        "added": psdb.aggregates.sum(lambda t: t.seats * t["n"]),
+    }
+    assert later.group(**sums).to_list() == [{"path": 3, "attribute": 3, "added": 10}]
+
+
+def test_a_name_that_the_model_lacks_has_a_warning(psdb_client):
+    bookings = psdb_client.create("bookings", model=Booking)
+    booking, changes = bookings.insert(Booking(Cash(1))), {"saets": 1}
+    for call in [
+        lambda: bookings.update(booking, changes),
+        lambda: bookings.update(booking, lambda t: {"saets": t.seats}),
+        lambda: bookings.update(booking, lambda t: {**changes}),
+        lambda: bookings.find(sort="saets"),
+    ]:
+        with pytest.warns(psdb.FieldWarning, match="no field 'saets'; did you mean 'seats'"):
+            call()

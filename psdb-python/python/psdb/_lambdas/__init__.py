@@ -42,7 +42,7 @@ _Step: TypeAlias = tuple[tuple[str, dict[str, object] | None], Argument]
 
 
 class WithDefaults(str):
-    """The text of a lambda whose model expects missing fields, so a pipeline has no note of them."""
+    """The text of a lambda whose model expects missing fields. They get no note."""
 
     has_defaults = True
 
