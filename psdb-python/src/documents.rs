@@ -133,7 +133,7 @@ impl Documents {
     fn find(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
         let work = async move {
-            Rows::first(process, client, Source::Query(it.find(query.0).await?)).await
+            Rows::first(process, client, Source::Query(it.find(query.0).await?.into())).await
         };
         Ok(Call::new(process, work))
     }
@@ -150,7 +150,7 @@ impl Documents {
     fn pipeline(&self, py: Python<'_>, steps: Steps) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
         let work = async move {
-            Rows::first(process, client, Source::Query(it.pipeline(steps.0).await?)).await
+            Rows::first(process, client, Source::Query(it.pipeline(steps.0).await?.into())).await
         };
         Ok(Call::new(process, work))
     }

@@ -26,7 +26,7 @@ pub(crate) struct Rows {
 }
 
 pub(crate) enum Source {
-    Query(operations::Rows),
+    Query(Box<operations::Rows>),
     History(History),
 }
 

@@ -97,7 +97,9 @@ impl ShardCall for RunPipeline {
         match message {
             ShardResponse::Records(page) => Ok(page),
             ShardResponse::RecordsAndFields(mut page, unseen) => {
-                unseen.iter().for_each(|step| page.report.add_unseen(step));
+                for step in &unseen {
+                    page.report.add_unseen(step);
+                }
                 Ok(page)
             }
             _ => Err(unexpected(from)),

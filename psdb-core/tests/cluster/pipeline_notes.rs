@@ -47,7 +47,7 @@ async fn a_join_that_cannot_match_names_the_cure() {
     let cluster = Cluster::memory().await.expect("starts");
     let numbers = numbers(&cluster.client(), "numbers", 10, 0).await;
     for (key, field, expected) in [
-        ("d.n", "_id", r#"keys are numbers and '_id' of 'numbers' has texts; convert the key"#),
+        ("d.n", "_id", "keys are numbers and '_id' of 'numbers' has texts; convert the key"),
         ("d._id", "n", r#"as in int(d["key"])"#),
         ("d.n", "m", "no document of 'numbers' has a value in the field 'm'"),
         ("d.n + 100", "n", ""),

@@ -49,7 +49,8 @@ fn note(path: &FieldPath, mut value: ValueRef<'_>) -> Option<String> {
             ValueRef::Object(object) => object.get(name)?,
             ValueRef::Array(_) => {
                 let read = |names: &[&str]| -> String {
-                    names.iter().map(|name| format!("[{}]", Value::from(*name).to_json())).collect()
+                    let quoted = names.iter().map(|name| Value::from(*name).to_json());
+                    quoted.fold(String::new(), |text, name| text + "[" + &name + "]")
                 };
                 let (last, parents) = names[at..].split_last()?;
                 let (list, last) = (read(&names[..at]), Value::from(*last).to_json());

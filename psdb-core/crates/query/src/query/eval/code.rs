@@ -268,7 +268,7 @@ impl Code {
                 | Code::Among { value: inner, .. } => pending.push(inner),
                 Code::Subscript(a, b) | Code::Binary(_, a, b) => pending.extend([&**a, b]),
                 Code::Slice(target, parts) => {
-                    pending.extend(parts.iter().flatten().chain([&**target]))
+                    pending.extend(parts.iter().flatten().chain([&**target]));
                 }
                 Code::Call(call) => of_call(&call.function, &call.arguments, &mut pending),
                 Code::MethodCall(call) => of_call(&call.receiver, &call.arguments, &mut pending),
@@ -281,7 +281,7 @@ impl Code {
                 Code::And(operands) | Code::Or(operands) => pending.extend(operands),
                 Code::Conditional(parts) => pending.extend(&**parts),
                 Code::Compare(first, rest) => {
-                    pending.extend(rest.iter().map(|it| &it.1).chain([&**first]))
+                    pending.extend(rest.iter().map(|it| &it.1).chain([&**first]));
                 }
                 Code::Choice(choice) => {
                     pending.push(&choice.key);
@@ -290,7 +290,7 @@ impl Code {
                     }
                 }
                 Code::Lambda(lambda) => {
-                    pending.extend(lambda.defaults.iter().chain([&lambda.body]))
+                    pending.extend(lambda.defaults.iter().chain([&lambda.body]));
                 }
                 _ => {}
             }

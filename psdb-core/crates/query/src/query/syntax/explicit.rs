@@ -178,7 +178,9 @@ impl Writer<'_> {
     fn dict(&mut self, entries: &mut [(Option<Node>, Node)]) -> Known {
         let mut dict = Known::Nothing;
         for (key, value) in entries {
-            key.iter_mut().for_each(|key| drop(self.node(key)));
+            if let Some(key) = key {
+                self.node(key);
+            }
             dict = match (key.as_ref().map(|key| &key.kind), self.node(value)) {
                 (Some(Kind::Constant(Literal::Str(name))), value) => dict.with_field(name, value),
                 (None, more) if dict == Known::Nothing => more,
@@ -364,7 +366,7 @@ impl Writer<'_> {
         let other = if is_membership && y.is_some() { own.as_str() } else { "Y" };
         let mut tests: Vec<_> = [(x, "X"), (y, other)]
             .iter()
-            .flat_map(|(form, name)| form.map(|it| it.test(name)))
+            .filter_map(|(form, name)| form.map(|it| it.test(name)))
             .collect();
         let read = |form: Option<Form>, name: &str| {
             form.map_or(name.to_owned(), |it| format!("({})", it.reading(name)))

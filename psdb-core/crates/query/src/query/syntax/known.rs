@@ -226,12 +226,12 @@ impl Known {
     pub(super) fn of_binary(operator: Binary, left: Known, right: Known) -> Known {
         use Known::{Duration, Items, List, Other, Time};
         match (left, operator, right) {
-            (Time(_), Binary::Subtract, Time(_)) => Duration,
             // Nothing but a duration can be added to a time.
-            (Time(form), Binary::Add, _) | (_, Binary::Add, Time(form)) => Time(form),
-            (Time(form), Binary::Subtract, Duration) => Time(form),
+            (Time(form), Binary::Add, _)
+            | (_, Binary::Add, Time(form))
+            | (Time(form), Binary::Subtract, Duration) => Time(form),
             (Duration, Binary::Divide | Binary::FloorDivide, Duration) => Other,
-            (Duration, ..) | (.., Duration) => Duration,
+            (Time(_), Binary::Subtract, Time(_)) | (Duration, ..) | (.., Duration) => Duration,
             (a @ (List(_) | Items(_)), Binary::Add, b @ (List(_) | Items(_))) => {
                 Known::list(a.item().or(b.item()))
             }
@@ -242,15 +242,17 @@ impl Known {
     /// The form in which these values are compared, if that is as times. The text of a computed
     /// time still compares as a text with a constant such as `"2024-03"`, and so does that of a
     /// date with any text.
-    pub(super) fn common_form<'k>(values: impl Iterator<Item = &'k Known> + Clone) -> Option<Form> {
+    pub(super) fn common_form<'k>(
+        mut values: impl Iterator<Item = &'k Known> + Clone,
+    ) -> Option<Form> {
         let live = values
             .clone()
             .find_map(|it| if let Known::Time(form) = it { Some(*form) } else { None });
         let is_time = |it: &Known| matches!(it, Known::Text(Form::Time | Form::Either));
         let fits =
             |it: &Known| is_time(it) || matches!(it, Known::Data | Known::Written(Form::Time));
-        live.or_else(|| {
-            (values.clone().any(is_time) && values.clone().all(fits)).then_some(Form::Time)
+        live.or_else(move || {
+            (values.clone().any(is_time) && values.all(fits)).then_some(Form::Time)
         })
     }
 
