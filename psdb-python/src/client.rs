@@ -43,6 +43,10 @@ impl Client {
         Ok(Client { key: Some(key), ..self.clone() })
     }
 
+    fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
     fn stale_ok(&self, max_age: Seconds) -> Client {
         Client { reading: Reading::Stale(max_age.0), ..self.clone() }
     }

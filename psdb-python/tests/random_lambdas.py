@@ -121,7 +121,8 @@ FORMS = {
     | [t for t in @tags if any(t == u for u in $tags)] | @year in range($int, $int + 30)
     | (lambda a, b=$int: a ~ b)(<int>) | @end ~ $time | $time <= @at < $time + timedelta(days=2)
     | @at in $times | @at ~ $time - dt.timedelta(hours=$small) | @at + $span ~ $time
-    | @at - $time ~ $span | any(t ~ $time for t in @shown) | $time in @shown | <time> ~ $time
+    | @at - $time ~ $span | any(t ~ $time for t in @shown) | $time in @shown | $time in set(@shown)
+    | $by_time.get(@at, 0) ~ $small | <time> ~ $time
     | between(<int>, $int) | between(@year, high=$int, low=$int) | is_after(@at, $time)
     | any(t in @tags for t in $tags) | all(t in @tags for t in $tags) | @made is None
     | @made and @made.city ~ $str | @paid.bank ~ $str | @code ~ $int | @code in ($int, $str)
@@ -145,7 +146,8 @@ MODEL_FORMS = """@at.year ~ 2021 | @at.hour ~ $small * 4 | @end - @at ~ $span | 
     | any(n and t.hour > 9 for n, t in enumerate(@shown)) | max(@shown) ~ $time
     | @seats ~ $small * 2 | sorted(@shown)[0] ~ @at | @at in @shown""".split("|")
 MODEL_TIMES = "@at | @end | (@end or @at) | max(@at, $time) | min(@shown)".split("|")
-# What PSDB may refuse, since it could not compute Python's result.
+# What PSDB may refuse, since it could not compute Python's result. After a step of a pipeline it
+# takes the stored forms instead.
 HARD_FORMS = """@price * $small ~ $price | @at ~ "2021-01-01" | @at ~ $day | @color ~ "g"
     | isinstance(@paid, plain().Card) | @size == [1, $small] | @price ~ $float""".split("|")
 
@@ -201,6 +203,7 @@ def value(rng, kind, module):
         "pattern": lambda: re.compile(rng.choice(["^a", "[lr]", "n\\b"]), rng.choice([0, re.I])),
         "ranks": lambda: {word: of("int")() for word in some(rng, of("str"), 8)},
         "changes": lambda: {"title": of("str")(), "end": of("time")()},
+        "by_time": lambda: {time: of("small")() for time in some(rng, of("time"), 8)},
         "by_crew": lambda: {crew: of("int")() for crew in range(1, 5)},
     }
     if kind in makers:
@@ -311,7 +314,7 @@ class Source:
         forms, chance = FORMS[kind], self.rng.random()
         if self.has_model and kind in ("test", "time") and chance < 0.3:
             forms = MODEL_FORMS if kind == "test" else MODEL_TIMES
-        elif self.has_model and kind == "test" and chance < 0.32:
+        elif self.has_model and kind == "test" and chance < 0.32 and self.role != "pipeline":
             forms, self.may_be_refused = HARD_FORMS, True
         text = self.filled(self.rng.choice(forms[:3] if depth > 2 else forms), depth)
         return f"({text})" if kind in ("test", "time") else text

@@ -72,6 +72,24 @@ def test_the_missing_values_of_a_frame_are_null(psdb_client):
     ]
 
 
+def test_an_index_of_a_frame_is_kept_unless_it_only_counts(psdb_client):
+    pandas = pytest.importorskip("pandas")
+    rows = psdb_client.create("rows")
+    for index in [7], pandas.to_datetime(["2024-03-01"]):
+        rows.insert_many(pandas.DataFrame({"n": [1]}, index=index))
+    assert rows.distinct("index") == [None, "2024-03-01T00:00:00.000000"]
+
+
+def test_a_frame_of_polars(psdb_client):
+    polars = pytest.importorskip("polars")
+    rows = psdb_client.create("rows")
+    frame = polars.DataFrame({"x": [float("nan")], "at": [1_000]})
+    rows.insert_many(frame.cast({"at": polars.Datetime("ns")}))
+    assert list(rows.find(select=["x", "at"])) == [{"x": None, "at": "1970-01-01T00:00:00.000001"}]
+    with pytest.raises(psdb.InvalidValue, match="'at' has nanoseconds"):
+        rows.insert_many(polars.DataFrame({"at": [1]}).cast(polars.Datetime("ns")))
+
+
 def test_a_stream_is_not_kept(psdb_client):
     rows = psdb_client.create("rows")
     tracemalloc.start()
@@ -90,6 +108,8 @@ def test_a_stream_ends_at_a_failure_and_says_how_far_it_came(psdb_client):
     details = raised.value.details
     failed = next(at for at, it in enumerate(details["results"]) if not isinstance(it, str))
     assert details["first"] + failed == details["changed"] == len(rows) == 15_000
+    with pytest.raises(psdb.InvalidArgument, match="takes no key"):
+        rows.with_key("once").insert_stream([{}])
 
 
 def test_with_asyncio():

@@ -88,6 +88,10 @@ def is_since(year, since=1980):
     return year >= since
 
 
+def mean(numbers):
+    return sum(numbers) / len(list(numbers))
+
+
 def endless(f):
     return endless(f)
 
@@ -398,6 +402,18 @@ def test_indexes_serve_real_lambdas(films):
     assert "index time where" in str(films.explain(lambda f: f["at"] > NOON))
 
 
+def test_an_index_that_release_0_1_2_has_created_is_the_same(films):
+    text = (
+        "lambda f: datetime.fromisoformat(f['at']) >= datetime.min.replace(tzinfo=timezone.utc)"
+        " and f['at'] > '2020-05-17T12:00:00.000000Z'"
+    )
+    old = films.create_index("title", name="new", unique=True, only_if=text)
+    options = {"name": "new", "unique": True}
+    assert films.create_index("title", only_if=lambda f: f["at"] > NOON, **options) == old
+    with pytest.raises(psdb.AlreadyExists):
+        films.create_index("title", only_if=lambda f: f["at"] < NOON, **options)
+
+
 def test_an_index_into_an_array_has_a_warning(films):
     films.insert({"items": [{"sku": 1}]})
     with pytest.warns(UserWarning, match=r'lambda d: \[i.get\("sku"\) for i in d\["items"\]\]'):
@@ -449,6 +465,7 @@ def wrapper(*arguments):
         (lambda f: helper(f["year"]), r"cannot call 'helper'.*test_lambdas.py, line \d+"),
         (lambda f: f["year"] > helper(1), "cannot call 'helper'"),
         (lambda f: endless(f), "calls itself"),
+        (lambda f: mean(len(t) for t in f["tags"]), "empty at its second use"),
         (lambda f: OBJECT.helper(f), "cannot call 'OBJECT.helper'"),
         (lambda f: os.path.exists(f["title"]), "cannot call 'os.path.exists'"),
         (lambda f: sorted(f["tags"], key=helper), "cannot call 'helper'"),

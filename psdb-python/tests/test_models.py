@@ -361,3 +361,27 @@ def test_a_name_that_the_model_lacks_has_a_warning(psdb_client):
     ]:
         with pytest.warns(psdb.FieldWarning, match="no field 'saets'; did you mean 'seats'"):
             call()
+
+
+def test_a_result_of_set_is_a_dict_that_its_model_reads(psdb_client):
+    pydantic = pytest.importorskip("pydantic")
+
+    class Stop(pydantic.BaseModel):
+        zip_code: int | None = pydantic.Field(None, alias="zipCode")
+
+    class Trip(pydantic.BaseModel):
+        at: datetime
+        seat_count: int = pydantic.Field(alias="seatCount")
+        stops: list[Stop]
+
+    trips, copies = (psdb_client.create(name, model=Trip) for name in ("trips", "copies"))
+    trip = trips.insert(Trip(at="2024-03-01T12:00Z", seatCount=1, stops=[{"zipCode": 7}]))
+    doubled = trips.pipeline().set(seat_count=lambda t: t.seat_count * 2)
+    read = doubled.select(lambda t: [t.at.hour, t["seat_count"], len(t["at"]), str(t["at"])[10]])
+    assert read.to_list() == [[12, 2, 27, "T"]]
+    assert doubled.select(lambda t: datetime.fromisoformat(t.at).day).to_list() == [1]
+    doubled.insert_into("copies")
+    assert copies.get(trip).seat_count == 2
+
+    trips.update(trip, {}, unset=["stops.0.zip_code"])
+    assert trips.get(trip).stops == [Stop()]

@@ -26,7 +26,7 @@ from ._arguments import (
     query,
     several,
 )
-from ._errors import InvalidArgument, InvalidValue
+from ._errors import AlreadyExists, InvalidArgument, InvalidValue
 from ._events import Event, WriteKind
 from ._feed import Feed
 from ._files import ExportFormat, ImportOptions, exported, import_options, imported
@@ -36,7 +36,7 @@ from ._names import stored_path
 from ._pipeline import Pipeline
 from ._reports import Constraints, FeedInfo, FieldInfo, ImportReport, IndexInfo, Plan, UndoReport
 from ._results import Page, Results
-from ._runner import Runner, need_blocking, nothing, same
+from ._runner import Runner, need_blocking, nothing, run_or_else, same
 from ._warnings import Skipped, counted, noted, warn_of_missing_zone, warn_of_skipped
 
 if TYPE_CHECKING:
@@ -110,8 +110,11 @@ class Database(Generic[T]):
         """As `insert_many`, in batches and in constant memory. Returns how many were inserted.
 
         It ends after the batch in which one fails. `PartlyDone` then has the results of that batch,
-        and in `details["first"]` the position of its first document.
+        and in `details["first"]` the position of its first document. If the iterable raises, the
+        batch that it has begun is not inserted.
         """
+        if self._client.has_key():
+            raise InvalidArgument("a stream is many writes, so it takes no key; use insert_many")
         checked = documents_in(documents, self._model, drop_metadata)
         first = list(islice(checked, 1))
         stream = Stream(self._documents, chain(first, checked), self._checking(first, list))
@@ -493,11 +496,14 @@ class Database(Generic[T]):
 
         A unique index with `only_if` covers the documents for which that lambda is true.
         """
-        keys = index_fields(fields, self._model)
-        condition = None if only_if is None else _arguments.rule(only_if, self._model)
-        definitions = self._definitions()
-        call = definitions.create_index(self.name, keys, name, unique, condition, background)
-        return self._run(call, _created)
+
+        def call(by_text: bool = False) -> _native.Call:
+            keys = index_fields(fields, self._model, by_text)
+            rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
+            return self._definitions().create_index(self.name, keys, name, unique, rule, background)
+
+        # The same call of release 0.1.2 may have created it, with another text.
+        return run_or_else(self._run, call(), AlreadyExists, partial(call, by_text=True), _created)
 
     def indexes(self) -> list[IndexInfo]:
         """Lists the indexes."""

@@ -25,7 +25,7 @@ def documents_in(given: Any, model: type | None, drop_metadata: bool) -> Iterato
     if is_a(type(given), "pandas", "DataFrame"):
         documents = _pandas_rows(given)
     elif is_a(type(given), "polars", "DataFrame"):
-        documents = map(_without_nan, given.iter_rows(named=True))
+        documents = _polars_rows(given)
     elif hasattr(given, "to_dict"):
         raise InvalidValue(f"a {type(given).__name__} has no rows; pass a DataFrame or dicts")
     if drop_metadata:
@@ -75,22 +75,32 @@ class Stream:
 
     def _after_others(self, error: Error) -> Error:
         if self._count == 0:
+            error.details = {**error.details, "first": 0}
             return error
         changed = self._count + error.details.get("changed", 0)
-        partly = PartlyDone(f"{changed} documents were inserted, then: {error}")
+        partly = PartlyDone(f"{self._count} documents were inserted. The next batch: {error}")
         partly.outcome, partly.__cause__ = "unknown", error
         partly.details = {**error.details, "changed": changed, "first": self._count}
         return partly
 
 
 def _pandas_rows(frame: Any) -> Iterator[object]:
-    # An index with a name is data, as after `set_index` and `groupby`.
-    if any(name is not None and name not in frame.columns for name in frame.index.names):
+    # An index is data, unless it has only the numbers of the rows.
+    is_named = any(name is not None and name not in frame.columns for name in frame.index.names)
+    if is_named or (not any(frame.index.names) and frame.index.dtype.kind not in "iu"):
         frame = frame.reset_index()
     if not frame.columns.is_unique:
         raise InvalidValue("two columns of the frame have the same name; rename one")
     for start in range(0, len(frame), _FRAME_ROWS):
         yield from map(_without_nan, frame.iloc[start : start + _FRAME_ROWS].to_dict("records"))
+
+
+def _polars_rows(frame: Any) -> Iterator[object]:
+    for column in frame.iter_columns():
+        if getattr(column.dtype, "time_unit", None) == "ns":
+            if (column.to_physical() % 1000 != 0).any():
+                raise InvalidValue(f"{column.name!r} has nanoseconds; round it to microseconds")
+    return map(_without_nan, frame.iter_rows(named=True))
 
 
 def _without_nan(value: Any) -> object:

@@ -56,7 +56,9 @@ def stored_names(model: Any, names: list[str], warns: bool = True) -> list[str]:
     found = []
     for name in names:
         inside = layout(model)
-        name, model = inside.field(name, warns) if inside else (name, None)
+        # A layout also describes the items of a list, so a position keeps it.
+        if not (inside and inside.closed and name.isdigit()):
+            name, model = inside.field(name, warns) if inside else (name, None)
         found.append(name)
     return found
 

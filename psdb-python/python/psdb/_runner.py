@@ -33,6 +33,31 @@ def wait(call: Call, decode: Callable[[Any], R] = same, /) -> R:
     return decode(call.wait())
 
 
+def run_or_else(
+    run: Runner,
+    call: Call,
+    error: type[Exception],
+    other: Callable[[], Call],
+    decode: Callable[[Any], R],
+) -> R:
+    """Runs a call, and after this error the other one."""
+
+    async def later(run: Any) -> Any:
+        try:
+            return await run(call, decode)
+        except error:
+            pass
+        return await run(other(), decode)
+
+    if run is not wait:
+        return later(run)  # type: ignore[return-value]
+    try:
+        return wait(call, decode)
+    except error:
+        pass
+    return wait(other(), decode)
+
+
 def need_blocking(run: Runner, instead: str) -> None:
     """Refuses a blocking form on an object of `psdb.aio`."""
     if run is not wait:

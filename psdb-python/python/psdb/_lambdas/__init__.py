@@ -18,8 +18,9 @@ from collections.abc import Callable, Container
 from typing import Any, TypeAlias
 
 from .._errors import InvalidQuery
+from .._names import stored_names
 from .._native import path_names, path_texts
-from .fields import warn_of_unknown
+from .fields import model_of, warn_of_unknown
 from .refusal import Refusal
 from .shapes import UNKNOWN, Row, Shape, Unknown, as_row
 from .text import Text
@@ -31,6 +32,7 @@ __all__ = [
     "Purpose",
     "item_in",
     "read_path",
+    "stored_name",
     "translate",
     "translate_step",
     "with_field",
@@ -101,6 +103,12 @@ def with_field(row: Argument, name: str, value: Argument) -> Argument:
     added = dict(zip(shape.names, shape.parts[1:], strict=True))
     added[name] = value if isinstance(value, Shape) and value.kind is Row else UNKNOWN
     return Shape(Row, (shape.parts[0], *added.values()), names=tuple(added))
+
+
+def stored_name(row: Argument, name: str) -> str:
+    """The name under which the model of a result stores a field."""
+    model = model_of(argument_shape(row))
+    return stored_names(model, [name], warns=False)[0]
 
 
 def item_in(items: Argument) -> Argument:

@@ -121,6 +121,8 @@ def call_function(name: str, given: list[Argument], named: dict[str, Argument]) 
     if owner in ("datetime", "date"):
         if member == "fromtimestamp" and len(given) + len(named) < 2:
             raise Refusal(f"{name} {_LOCAL_TIME}, to datetime.fromtimestamp")
+        if member in ("fromisoformat", "strptime") and terms and terms[0].shape.kind in MOMENTS:
+            raise Refusal(f"{name} takes a text, and this is a time already")
         if member in _TIME_METHODS and terms:
             return call_method(terms[0], member, given[1:], named)
         return Term(call(name, given, named), MOMENT)
@@ -320,8 +322,8 @@ def _as_set(term: Term) -> Term:
         return live(term)
     text, shape = iterated(term)
     item = hashable(Term("x", shape))
-    text = f"set({text})" if item.text == "x" else f"{{{item.text} for x in {text}}}"
-    return Term(text, Shape(set, (item.shape,), False))
+    made = f"set({text})" if item.text == "x" else f"{{{item.text} for x in {text}}}"
+    return Term(made, Shape(set, (item.shape,), False), source=text)
 
 
 def _of_pattern(owner: Term, name: str, given: list[Argument], named: dict[str, Argument]) -> Term:

@@ -14,6 +14,7 @@ from .refusal import Refusal
 from .shapes import (
     COLLECTIONS,
     MOMENTS,
+    NO_KEYS,
     NONE,
     SCALARS,
     Computed,
@@ -71,6 +72,8 @@ def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[s
 
 def check_comparable(a: Shape, b: Shape) -> None:
     """Refuses values that are never equal in Python, though their stored forms may be."""
+    if NO_KEYS in (a, b):
+        return
     if a.parts and b.parts:
         is_row = len(a.parts) == len(b.parts)
         for pair in zip(a.parts, b.parts, strict=True) if is_row else [(item_of(a), item_of(b))]:
@@ -102,7 +105,8 @@ def _is_field(term: Term) -> bool:
 
 
 def _may_be_spelled(term: Term) -> bool:
-    return _is_field(term) and term.shape.kind in (Unknown, Real.TIME) and not term.is_own_time
+    has_one_spelling = term.is_own_time or term.is_plain_text
+    return _is_field(term) and term.shape.kind in (Unknown, Real.TIME) and not has_one_spelling
 
 
 def _read(text: str) -> str:
@@ -184,11 +188,13 @@ def _membership(item: Term, operator: str, container: Term, is_required: bool) -
     check_comparable(item.shape, inside)
     if inside.kind in MOMENTS:
         item = _as_time(item)
-    element = Term("element_", inside)
+    element = Term("element_", inside, is_plain_text=container.is_plain_text)
+    is_computed_set = shape.kind is set and not shape.is_stored
+    source = container.source if is_computed_set else container.text
     if item.shape.kind is Real.TIME and item.encoded and _may_be_spelled(element):
-        if shape.kind is not dict and not container.encoded:
+        if shape.kind is not dict and not container.encoded and source:
             test = " and ".join(_equal_times(element, "==", item))
-            found = f"any({test} for element_ in {container.text})"
+            found = f"any({test} for element_ in {source})"
             return [found if operator == "in" else f"not {found}"]
 
     bounds = _bounds(item, container) if operator == "in" else []

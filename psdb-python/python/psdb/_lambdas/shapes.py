@@ -98,6 +98,8 @@ COMPUTED = Shape(Computed)
 GROUPS = Shape(Computed, is_stored=False)
 NONE = Shape(types.NoneType)
 STR = Shape(str)
+#: The keys of an empty dict.
+NO_KEYS = Shape(str, detail="none")
 MOMENT = Shape(Moment, is_stored=False)
 DURATION = Shape(timedelta)
 # The truth of an outside value.
@@ -197,7 +199,7 @@ def of_value(value: Any) -> Shape:
     if isinstance(value, list | ValuesView):
         return Shape(list, (_of_items(value),))
     if isinstance(value, Mapping):
-        parts = (_of_items(value) if value else STR, _of_items(value.values()))
+        parts = (_of_items(value) if value else NO_KEYS, _of_items(value.values()))
         return Shape(dict, parts, detail="defaults" if hasattr(cls, "__missing__") else "")
 
     for base in (timedelta, timezone, range, re.Pattern):

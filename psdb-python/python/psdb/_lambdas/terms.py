@@ -77,6 +77,10 @@ class Term(NamedTuple):
     elements: tuple[Term, ...] | None = None
     #: Whether this is `_created_at` or `_updated_at`, which have three digits fewer.
     is_own_time: bool = False
+    #: Whether a comparison takes it as it is spelled, also beside a time.
+    is_plain_text: bool = False
+    #: For `set(...)`: the text of its argument, whose order is defined.
+    source: str | None = None
 
 
 def stored(term: Term) -> Term:
@@ -131,7 +135,9 @@ def like_time(text: str) -> str:
 def beside(term: Term, other: Shape) -> Term:
     """Returns a value without a model, which counts as a time where `other` has one."""
     shape = _beside(term.shape, other)
-    return term if shape == term.shape or term.encoded else Term(term.text, shape)
+    is_computed_set = term.shape.kind is set and not term.shape.is_stored  # It has no order.
+    stays = shape == term.shape or term.encoded or term.is_plain_text or is_computed_set
+    return term if stays else Term(term.text, shape)
 
 
 def live(term: Term, keeps_none: bool = False) -> Term:

@@ -58,6 +58,7 @@ from .terms import (
     Encode,
     Term,
     as_text,
+    beside,
     check_zone,
     hashable,
     live,
@@ -70,7 +71,17 @@ from .terms import (
 
 #: What becomes of the result: it is used as it is, only its truth counts, it sets fields, results
 #: are sorted by it, or an index has it. In "index order" a path has no default, as in an index.
-Purpose = Literal["value", "condition", "patch", "order", "index order", "index"]
+#: "by text" is for the definitions that release 0.1.2 has stored, which compare the texts of times.
+Purpose = Literal[
+    "value",
+    "condition",
+    "patch",
+    "order",
+    "index order",
+    "index",
+    "condition by text",
+    "index by text",
+]
 
 _SYMBOLS: dict[type, str] = {
     **{ast.Add: "+", ast.Sub: "-", ast.Mult: "*", ast.Div: "/", ast.FloorDiv: "//", ast.Mod: "%"},
@@ -99,14 +110,16 @@ class Writer(FieldReader):
         self._names = set(function.names)
         #: Whether Python reaches the current expression for some documents only.
         self._is_conditional = False
+        self._is_by_text = False
         self._required = set(_required(function.body))
 
     def document_lambda(self, model: type | Shape | None, purpose: Purpose) -> tuple[str, Shape]:
         """Returns the draft of the whole lambda, and what a further step knows of its result."""
         self._document = self._declare(self._function.variables[0], argument_shape(model))
-        self._is_for_index = purpose == "index"
+        self._is_by_text = purpose.endswith("by text")
+        self._is_for_index = purpose == "index" or self._is_by_text
         head, node = f"lambda {self._document.text}", self._function.body
-        if purpose == "condition":
+        if purpose.startswith("condition"):
             return f"{head}: {self._condition(node).text}", UNKNOWN
         if purpose != "patch" or not isinstance(model, type) or not is_model(model):
             return _finished(head, self._term(node, is_owner=True), purpose)
@@ -287,6 +300,9 @@ class Writer(FieldReader):
         names = helper.translation.split.variables
         if len(names) != len(given) or names[len(node.args) :] != [it.arg for it in node.keywords]:
             raise _Placed(f"{label(node)}: a function that is passed on takes one argument")
+        for name, it in zip(names, given, strict=True):
+            if isinstance(it, Term) and it.shape.kind is Iterator:
+                _check_one_use(name, helper.translation.split.body)
         body = self._inside(helper, given, translate, node in self._required)
 
         # Python computes the arguments first, and they may raise.
@@ -394,8 +410,12 @@ class Writer(FieldReader):
             result = added_field(shape, name) or UNKNOWN
             if field and field.stored_name == name:
                 result = self._shape_of(field, self._is_own_time(owner, name))
+                if shape.kind is Row and not is_typed_dict(model_of(shape)):
+                    # This reads the dict that the step returns, so a time is its text.
+                    result = as_row(result)._replace(is_spelled=result.is_spelled)
         elif shape.kind is dict:
             check_comparable(key.shape, shape.parts[0])
+            key = key if self._is_by_text else beside(key, shape.parts[0])
             result = shape.parts[1]
         elif shape.kind is tuple and isinstance(name, int) and name < len(shape.parts):
             result = shape.parts[name]
@@ -526,6 +546,8 @@ class Writer(FieldReader):
             left = self._term(node.left)
             for operator, operand in zip(node.ops, node.comparators, strict=True):
                 right = self._term(operand)
+                if self._is_by_text:
+                    left, right = (it._replace(is_plain_text=True) for it in (left, right))
                 conditions += compare(left, _SYMBOLS[type(operator)], right, node in self._required)
                 left, self._is_conditional = right, True
         return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
@@ -711,6 +733,11 @@ def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
     elif body.shape.is_spelled or body.shape.kind not in (*MOMENTS, set):
         body = returned(body)
     return f"{head}: {body.text}", result
+
+
+def _check_one_use(name: str, body: ast.expr) -> None:
+    if sum(isinstance(it, ast.Name) and it.id == name for it in ast.walk(body)) > 1:
+        raise Refusal(f"{name!r} is an iterator, which is empty at its second use; pass a list")
 
 
 def _reusable(argument: Term | Helper) -> Term | Helper:
