@@ -272,7 +272,8 @@ class Writer(FieldReader):
     def _declare(self, name: str, shape: Shape) -> Term:
         text = name
         # The variable of a called function must not hide one that its arguments have.
-        while text in RESERVED or ((text != name or self._offset) and text in self._names):
+        taken = self._names if self._offset else self._function.names
+        while text in RESERVED or ((text != name or self._offset) and text in taken):
             text += "_"
         self._names.add(text)
         term = self._variables[name] = Term(text, shape)
@@ -364,7 +365,8 @@ class Writer(FieldReader):
     def _attribute(self, owner: Term, name: str) -> Term:
         text, shape = owner.text, owner.shape
         kind: Any = shape.kind
-        if field := field_of(shape, name, by_attribute=True):
+        is_unknown = kind is Either and self._is_by_text
+        if not is_unknown and (field := field_of(shape, name, by_attribute=True)):
             return self._field(owner, name, field)
         if kind in (Row, Either):
             added = added_field(shape, name)
