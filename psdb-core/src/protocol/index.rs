@@ -56,7 +56,7 @@ impl IndexDefinition {
             let field = field.into();
             let is_lambda = FieldPath::is_lambda(&field);
             let path = if is_lambda {
-                index_lambda::path(&Lambda::explicit_text(&field))
+                index_lambda::path(&Lambda::explicit_text(&field)?)
             } else {
                 read_field_path(&field)
             }?;

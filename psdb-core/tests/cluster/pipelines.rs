@@ -48,6 +48,10 @@ async fn bad_input_is_an_error_that_names_the_step() {
             "by zero in step 2 (select)",
         ),
         (all().select(N).insert_into("numbers"), "step 2 (into): a value of the type int is not"),
+        (
+            (0..30).fold(all().set("t", "lambda d: now"), |it, _| it.select("lambda d: [d, d, d]")),
+            "once its times are written out",
+        ),
         (all().insert_into("nowhere"), "nowhere"),
         (
             all().set("list", "lambda d: [0] * 100_000").unnest_as("lambda d: d['list']", "x"),

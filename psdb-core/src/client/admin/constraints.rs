@@ -271,7 +271,7 @@ impl Database {
         Box::pin(async move {
             self.check_alone("changing a constraint")?;
             validate_rule_name(name)?;
-            let lambda = Predicate::checked(&Lambda::explicit_text(&rule.to_text()?))?;
+            let lambda = Predicate::checked(&Lambda::explicit_text(&rule.to_text()?)?)?;
             let wanted = Definition::Rule { name, lambda: &lambda, pending: None }.into();
             let define = async {
                 // A rule that cannot be set should not refuse writes, not even for a moment.

@@ -111,7 +111,7 @@ pub(super) fn compile(
     for (text, own) in lambdas.iter_mut().flatten() {
         let (own, shared) = (own.values()?, shared.values()?);
         let values = |name: &str| value_in(own, name).or_else(|| value_in(shared, name));
-        if let (Some(changed), _) = explicit(text, &values, &Known::Data, false) {
+        if let (Some(changed), _) = explicit(text, &values, &Known::Data, false)? {
             (**text, is_changed) = (changed, true);
         }
     }

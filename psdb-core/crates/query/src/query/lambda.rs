@@ -97,10 +97,12 @@ impl Lambda {
 
     /// The text of a lambda without parameters, as an index or a rule stores it.
     #[doc(hidden)]
-    pub fn explicit_text(text: &str) -> String {
+    pub fn explicit_text(text: &str) -> Result<String> {
+        // The caller reports a mistake, with its column in the text as it was written.
         let is_valid = Program::compile(text).is_ok();
-        let changed = explicit(text, &|_| None, &Known::Data, false).0;
-        changed.filter(|_| is_valid).unwrap_or_else(|| text.to_owned())
+        let changed =
+            if is_valid { explicit(text, &|_| None, &Known::Data, false)?.0 } else { None };
+        Ok(changed.unwrap_or_else(|| text.to_owned()))
     }
 
     /// Sets the value of the name `name` in the lambda: any serde value.

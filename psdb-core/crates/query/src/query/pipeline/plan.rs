@@ -251,7 +251,7 @@ impl Compiler<'_> {
         }
 
         let value = |name: &str| value_in(&values, name);
-        let (changed, known) = explicit(&lambda.text, &value, &self.row, is_key);
+        let (changed, known) = explicit(&lambda.text, &value, &self.row, is_key)?;
         let program =
             changed.as_ref().map_or(Ok(program), |it| self.programs.bind(it, &values, &[]))?;
         let named = named_by(program.code(), lambda.has_defaults);

@@ -14,10 +14,11 @@
 
 use super::ast::{Argument, Binary, Comparator, Kind, Literal, Node, Target};
 use super::known::{Form, Known};
+use super::lexer::invalid;
 use super::{parser, printer};
 use crate::query::eval::datetime::DateTime;
 use crate::query::eval::object::{Method, Type};
-use crate::types::Value;
+use crate::types::{Result, Value};
 
 /// The names in what is written. Where a variable hides one, nothing is.
 const USED_NAMES: [&str; 6] = ["datetime", "date", "type", "str", "len", "any"];
@@ -26,6 +27,10 @@ const DICT_METHODS: [&str; 4] = ["items", "keys", "values", "get"];
 /// The attributes of a time.
 const PARTS: [&str; 8] =
     ["year", "month", "day", "hour", "minute", "second", "microsecond", "tzinfo"];
+
+/// The most bytes that are copied: of repeated expressions, and of what is known of variables. Both
+/// could otherwise grow exponentially with the nesting.
+const COPIED_BYTES: usize = 1 << 20;
 
 /// Returns the value of a parameter.
 pub(crate) type Values<'v> = &'v dyn Fn(&str) -> Option<&'v Value>;
@@ -37,9 +42,9 @@ pub(crate) fn explicit(
     values: Values<'_>,
     argument: &Known,
     is_key: bool,
-) -> (Option<String>, Known) {
+) -> Result<(Option<String>, Known)> {
     let parsed = (argument.has_time() || may_change(text)).then(|| parser::parse(text));
-    let Some(Ok((parameter, mut body))) = parsed else { return (None, Known::Data) };
+    let Some(Ok((parameter, mut body))) = parsed else { return Ok((None, Known::Data)) };
 
     // The variable of the loops that are written.
     let mut own = "time".to_owned();
@@ -47,12 +52,16 @@ pub(crate) fn explicit(
         own.push('_');
     }
     let variables = vec![(parameter.clone(), argument.clone())];
-    let mut writer = Writer { values, variables, own: own + "_", is_changed: false };
+    let mut writer = Writer { values, variables, own: own + "_", is_changed: false, copied: 0 };
     let mut result = writer.node(&mut body);
     if is_key {
         writer.key(&mut body, &mut result);
     }
-    (writer.is_changed.then(|| printer::print_lambda(&parameter, &body)), result)
+    if writer.copied > COPIED_BYTES {
+        let reason = "the lambda is too large once its times are written out";
+        return Err(invalid(reason, 1, Some("nest fewer comparisons and lists of times")));
+    }
+    Ok((writer.is_changed.then(|| printer::print_lambda(&parameter, &body)), result))
 }
 
 /// False if a lambda certainly has no time, and no method of `dict` that is not called.
@@ -81,16 +90,21 @@ struct Writer<'v> {
     variables: Vec<(String, Known)>,
     own: String,
     is_changed: bool,
+    copied: usize,
 }
 
 impl Writer<'_> {
-    fn variable(&self, name: &str) -> Option<Known> {
-        let variable = self.variables.iter().rev().find(|(other, _)| other == name);
-        variable.map(|(_, known)| known.clone()).or_else(|| (self.values)(name).map(of_constant))
+    fn name(&mut self, name: &str) -> Known {
+        let Some((_, known)) = self.variables.iter().rev().find(|(other, _)| other == name) else {
+            return (self.values)(name).map_or_else(|| Known::of_name(name), of_constant);
+        };
+        self.copied += known.size_bytes();
+        known.clone()
     }
 
     fn may_write(&self) -> bool {
-        USED_NAMES.iter().all(|name| self.variable(name).is_none())
+        let is_variable = |name: &str| self.variables.iter().any(|(other, _)| other == name);
+        !USED_NAMES.iter().any(|name| is_variable(name) || (self.values)(name).is_some())
     }
 
     /// Replaces a node by `template`, in which `X` stands for it and `Y` for `other`.
@@ -101,6 +115,13 @@ impl Writer<'_> {
                 Kind::Name(name) if name == "Y" => *node = y.clone(),
                 _ => node.visit_parts(&mut |part| fill(part, x, y)),
             }
+        }
+        for (name, part) in [('X', &*node), ('Y', other.unwrap_or(node))] {
+            let copies = template.matches(name).count().saturating_sub(1);
+            self.copied += copies * printer::print_lambda("X", part).len();
+        }
+        if self.copied > COPIED_BYTES {
+            return;
         }
         let (_, mut written) = parser::parse(&format!("lambda X: {template}")).expect("a template");
         fill(&mut written, node, other.unwrap_or(node));
@@ -131,9 +152,10 @@ impl Writer<'_> {
 
     fn node(&mut self, node: &mut Node) -> Known {
         match &mut node.kind {
+            _ if self.copied > COPIED_BYTES => Known::Other,
             Kind::Constant(Literal::None) => Known::Nothing,
             Kind::Constant(Literal::Str(text)) => of_text(text),
-            Kind::Name(name) => self.variable(name).unwrap_or_else(|| Known::of_name(name)),
+            Kind::Name(name) => self.name(name),
             Kind::Attribute(..) => self.attribute(node, false),
             Kind::Subscript(target, index) => {
                 let target = self.node(target);
@@ -221,6 +243,10 @@ impl Writer<'_> {
             Target::Name(name) => self.variables.push((name.clone(), known)),
             Target::Many(targets) => {
                 for (at, target) in targets.iter().enumerate() {
+                    self.copied += known.size_bytes();
+                    if self.copied > COPIED_BYTES {
+                        return;
+                    }
                     self.declare(target, known.clone().item_at(Some(at)));
                 }
             }

@@ -39,6 +39,10 @@ pub(crate) enum Known {
     Other,
 }
 
+/// The most fields of an object that are known, and the most bytes of what is known of each.
+const MAX_FIELDS: usize = 256;
+const FIELD_BYTES: usize = 4 << 10;
+
 const NAMES: [&str; 13] = [
     "datetime",
     "date",
@@ -102,6 +106,17 @@ impl Known {
         }
     }
 
+    /// About how much memory a copy takes.
+    pub(super) fn size_bytes(&self) -> usize {
+        let part = |it: &Known| size_of::<Known>() + it.size_bytes();
+        match self {
+            Known::List(item) => part(item),
+            Known::Items(items) => items.iter().map(part).sum(),
+            Known::Fields(fields) => fields.iter().map(|(name, it)| name.len() + part(it)).sum(),
+            _ => 0,
+        }
+    }
+
     /// The same value as the next step gets it.
     pub(crate) fn passed_on(self) -> Known {
         match self {
@@ -142,7 +157,9 @@ impl Known {
     pub(crate) fn with_field(self, name: &str, value: Known) -> Known {
         let mut fields = if let Known::Fields(fields) = self { fields } else { Vec::new() };
         fields.retain(|(other, _)| other != name);
-        fields.push((name.to_owned(), value));
+        if value != Known::Data && fields.len() < MAX_FIELDS && value.size_bytes() <= FIELD_BYTES {
+            fields.push((name.to_owned(), value));
+        }
         Known::Fields(fields)
     }
 

@@ -15,8 +15,8 @@ const NOON: &str = "datetime(2024, 3, 1, 12, tzinfo=timezone.utc)";
 
 /// The JSON of a lambda's value, or its exception.
 fn value(body: &str) -> String {
-    let text = Lambda::explicit_text(&format!("lambda d: {}", body.replace("NOON", NOON)));
-    assert_eq!(Lambda::explicit_text(&text), text);
+    let text = Lambda::explicit_text(&format!("lambda d: {}", body.replace("NOON", NOON))).unwrap();
+    assert_eq!(Lambda::explicit_text(&text).unwrap(), text);
     let document = EncodedDocument::from_json(DOCUMENT, &Limits::DEFAULT).unwrap();
     let value = Program::compile(&text).unwrap().evaluate(&document);
     value.map_or_else(|error| format!("{error:?}"), |value| value.to_json())
@@ -58,4 +58,16 @@ fn a_method_of_dict_that_is_not_called_is_a_field() {
         assert_eq!(value(body), json, "{body}");
     }
     assert!(value("d.values").contains("KeyError"));
+}
+
+#[test]
+fn a_lambda_that_would_grow_exponentially_is_refused() {
+    let compared = (0..14).fold("d.a".to_owned(), |inner, _| format!("d[{inner} == {NOON}]"));
+    let wide = "x, ".repeat(30);
+    let listed =
+        (0..8).fold(format!("[{NOON}]"), |inner, _| format!("[[{wide}] for x in {inner}]"));
+    for body in [compared, listed] {
+        let error = Lambda::explicit_text(&format!("lambda d: {body}")).unwrap_err();
+        assert!(error.to_string().contains("once its times are written out"), "{error}");
+    }
 }
