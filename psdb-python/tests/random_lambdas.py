@@ -122,7 +122,7 @@ FORMS = {
     | (lambda a, b=$int: a ~ b)(<int>) | @end ~ $time | $time <= @at < $time + timedelta(days=2)
     | @at in $times | @at ~ $time - dt.timedelta(hours=$small) | @at + $span ~ $time
     | @at - $time ~ $span | any(t ~ $time for t in @shown) | $time in @shown | $time in set(@shown)
-    | $by_time.get(@at, 0) ~ $small | <time> ~ $time
+    | $by_time.get(@at, 0) ~ $small | $by_pair.get((@at, 1)) | <time> ~ $time
     | between(<int>, $int) | between(@year, high=$int, low=$int) | is_after(@at, $time)
     | any(t in @tags for t in $tags) | all(t in @tags for t in $tags) | @made is None
     | @made and @made.city ~ $str | @paid.bank ~ $str | @code ~ $int | @code in ($int, $str)
@@ -204,6 +204,7 @@ def value(rng, kind, module):
         "ranks": lambda: {word: of("int")() for word in some(rng, of("str"), 8)},
         "changes": lambda: {"title": of("str")(), "end": of("time")()},
         "by_time": lambda: {time: of("small")() for time in some(rng, of("time"), 8)},
+        "by_pair": lambda: {(time, 1): True for time in some(rng, of("time"), 8)},
         "by_crew": lambda: {crew: of("int")() for crew in range(1, 5)},
     }
     if kind in makers:

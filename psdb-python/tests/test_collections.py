@@ -78,6 +78,9 @@ def test_an_index_of_a_frame_is_kept_unless_it_only_counts(psdb_client):
     for index in [7], pandas.to_datetime(["2024-03-01"]):
         rows.insert_many(pandas.DataFrame({"n": [1]}, index=index))
     assert rows.distinct("index") == [None, "2024-03-01T00:00:00.000000"]
+    assert rows.insert_many(pandas.DataFrame({"_id": ["a"]}).set_index("_id", drop=False)) == ["a"]
+    with pytest.raises(psdb.InvalidValue, match="are named 'n'"):
+        rows.insert_many(pandas.DataFrame({"n": [1]}, index=pandas.Index([2], name="n")))
 
 
 def test_a_frame_of_polars(psdb_client):
@@ -87,7 +90,7 @@ def test_a_frame_of_polars(psdb_client):
     rows.insert_many(frame.cast({"at": polars.Datetime("ns")}))
     assert list(rows.find(select=["x", "at"])) == [{"x": None, "at": "1970-01-01T00:00:00.000001"}]
     with pytest.raises(psdb.InvalidValue, match="'at' has nanoseconds"):
-        rows.insert_many(polars.DataFrame({"at": [1]}).cast(polars.Datetime("ns")))
+        rows.insert_many(polars.DataFrame({"at": [[1]]}).cast(polars.List(polars.Datetime("ns"))))
 
 
 def test_a_stream_is_not_kept(psdb_client):

@@ -410,6 +410,8 @@ def test_an_index_that_release_0_1_2_has_created_is_the_same(films):
     old = films.create_index("title", name="new", unique=True, only_if=text)
     options = {"name": "new", "unique": True}
     assert films.create_index("title", only_if=lambda f: f["at"] > NOON, **options) == old
+    latest = films.create_index(lambda f: max(f["at"], NOON))
+    assert latest["fields"] == ["lambda f: max(f['at'], '2020-05-17T12:00:00.000000Z')"]
     with pytest.raises(psdb.AlreadyExists):
         films.create_index("title", only_if=lambda f: f["at"] < NOON, **options)
 
@@ -465,7 +467,7 @@ def wrapper(*arguments):
         (lambda f: helper(f["year"]), r"cannot call 'helper'.*test_lambdas.py, line \d+"),
         (lambda f: f["year"] > helper(1), "cannot call 'helper'"),
         (lambda f: endless(f), "calls itself"),
-        (lambda f: mean(len(t) for t in f["tags"]), "empty at its second use"),
+        (lambda f: mean(len(t) for t in f["tags"]), "an iterator only once"),
         (lambda f: OBJECT.helper(f), "cannot call 'OBJECT.helper'"),
         (lambda f: os.path.exists(f["title"]), "cannot call 'os.path.exists'"),
         (lambda f: sorted(f["tags"], key=helper), "cannot call 'helper'"),

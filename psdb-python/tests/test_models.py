@@ -377,11 +377,11 @@ def test_a_result_of_set_is_a_dict_that_its_model_reads(psdb_client):
     trips, copies = (psdb_client.create(name, model=Trip) for name in ("trips", "copies"))
     trip = trips.insert(Trip(at="2024-03-01T12:00Z", seatCount=1, stops=[{"zipCode": 7}]))
     doubled = trips.pipeline().set(seat_count=lambda t: t.seat_count * 2)
-    read = doubled.select(lambda t: [t.at.hour, t["seat_count"], len(t["at"]), str(t["at"])[10]])
-    assert read.to_list() == [[12, 2, 27, "T"]]
+    read = doubled.select(lambda t: [t.at.hour, t["seat_count"], len(t["at"]), t["at"][:13]])
+    assert read.to_list() == [[12, 2, 27, "2024-03-01T12"]]
     assert doubled.select(lambda t: datetime.fromisoformat(t.at).day).to_list() == [1]
-    doubled.insert_into("copies")
-    assert copies.get(trip).seat_count == 2
+    doubled.set(stops=lambda t: [{"zip_code": 9}]).insert_into("copies")
+    assert (copies.get(trip).seat_count, copies.get(trip).stops) == (2, [Stop(zipCode=9)])
 
     trips.update(trip, {}, unset=["stops.0.zip_code"])
     assert trips.get(trip).stops == [Stop()]

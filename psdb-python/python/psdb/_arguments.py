@@ -89,22 +89,21 @@ def is_lambda(key: str) -> bool:
     return key.lstrip().startswith("lambda ") and ":" in key
 
 
-def index_fields(key: IndexKey[Any], model: type | None, by_text: bool = False) -> list[Text]:
-    """The fields of one index. A lambda keeps the values that it has now.
-
-    `by_text` compares the texts of times, as the definitions of release 0.1.2 do.
-    """
-    purpose: Purpose = "index by text" if by_text else "index"
+def index_fields(key: IndexKey[Any], model: type | None) -> list[Text]:
+    """The fields of one index. A lambda keeps the values that it has now."""
     return [
         (stored_path(model, field), None)
         if isinstance(field, str) and not is_lambda(field)
-        else translate(field, model, (), purpose, lasting=True)
+        else translate(field, model, (), "index", lasting=True)
         for field in (key if isinstance(key, tuple | list) else [key])
     ]
 
 
 def rule(function: Lambda[Any], model: type | None, by_text: bool = False) -> Text:
-    """Translates a rule, or the condition of an index. It keeps the values that it has now."""
+    """Translates a rule, or the condition of an index. It keeps the values that it has now.
+
+    `by_text` compares the texts of times, as release 0.1.2 did.
+    """
     purpose: Purpose = "condition by text" if by_text else "condition"
     return translate(function, model, (), purpose, lasting=True)
 

@@ -496,13 +496,13 @@ class Database(Generic[T]):
 
         A unique index with `only_if` covers the documents for which that lambda is true.
         """
+        keys = index_fields(fields, self._model)
 
         def call(by_text: bool = False) -> _native.Call:
-            keys = index_fields(fields, self._model, by_text)
             rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
             return self._definitions().create_index(self.name, keys, name, unique, rule, background)
 
-        # The same call of release 0.1.2 may have created it, with another text.
+        # The same call of release 0.1.2 may have created it, with another text for `only_if`.
         return run_or_else(self._run, call(), AlreadyExists, partial(call, by_text=True), _created)
 
     def indexes(self) -> list[IndexInfo]:

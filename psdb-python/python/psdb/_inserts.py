@@ -85,22 +85,38 @@ class Stream:
 
 
 def _pandas_rows(frame: Any) -> Iterator[object]:
-    # An index is data, unless it has only the numbers of the rows.
-    is_named = any(name is not None and name not in frame.columns for name in frame.index.names)
-    if is_named or (not any(frame.index.names) and frame.index.dtype.kind not in "iu"):
-        frame = frame.reset_index()
     if not frame.columns.is_unique:
         raise InvalidValue("two columns of the frame have the same name; rename one")
+    index = frame.index
+    repeated = [name for name in index.names if name in frame.columns]
+    for name in repeated:
+        if not index.get_level_values(name).equals(frame.set_index(name).index):
+            raise InvalidValue(
+                f"the index and a column of the frame are named {name!r}; rename one"
+            )
+    # An index is data, unless it has only the numbers of the rows.
+    if any(index.names) or index.dtype.kind not in "iu":
+        frame = frame.drop(columns=repeated).reset_index()
     for start in range(0, len(frame), _FRAME_ROWS):
         yield from map(_without_nan, frame.iloc[start : start + _FRAME_ROWS].to_dict("records"))
 
 
 def _polars_rows(frame: Any) -> Iterator[object]:
     for column in frame.iter_columns():
-        if getattr(column.dtype, "time_unit", None) == "ns":
-            if (column.to_physical() % 1000 != 0).any():
-                raise InvalidValue(f"{column.name!r} has nanoseconds; round it to microseconds")
+        if _has_nanoseconds(column):
+            raise InvalidValue(f"{column.name!r} has nanoseconds; round it to microseconds")
     return map(_without_nan, frame.iter_rows(named=True))
+
+
+def _has_nanoseconds(column: Any) -> bool:
+    """Whether a column of polars has a time that Python would cut."""
+    kind = column.dtype.base_type().__name__
+    if kind == "Struct":
+        return any(map(_has_nanoseconds, column.struct.unnest().iter_columns()))
+    if kind in ("List", "Array"):
+        return _has_nanoseconds(column.explode())
+    is_fine = kind == "Time" or getattr(column.dtype, "time_unit", None) == "ns"
+    return is_fine and bool((column.to_physical() % 1000 != 0).any())
 
 
 def _without_nan(value: Any) -> object:

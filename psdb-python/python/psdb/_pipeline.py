@@ -19,7 +19,7 @@ from ._arguments import (
 )
 from ._errors import InvalidQuery
 from ._files import ExportFormat, exported
-from ._lambdas import Argument, Purpose, item_in, stored_name, with_field
+from ._lambdas import Argument, Purpose, as_stored, item_in, with_field
 from ._models import reader
 from ._reports import Plan
 from ._results import Results
@@ -70,12 +70,13 @@ class Pipeline(Generic[T]):
         longer: Pipeline[Any] = self
         for name, field in fields.items():
             text, known = value(field, longer._model, self._parameters)
-            stored = stored_name(longer._model, name)
+            copy = as_stored(longer._model, name)
             longer = longer._then(with_field(longer._model, name, known), "set", name, text)
-            if stored != name:
+            if copy:
                 # The model reads its alias, and programs of release 0.1.2 read the name.
-                copy = (f"lambda d: d[{name!r}]", None)
-                longer = longer._then(with_field(longer._model, stored, known), "set", stored, copy)
+                stored, read = copy
+                known = with_field(longer._model, stored, known)
+                longer = longer._then(known, "set", stored, (read, None))
         return longer
 
     def unnest(self, items: Lambda[T], name: str | None = None) -> Pipeline[Any]:

@@ -18,9 +18,10 @@ from collections.abc import Callable, Container
 from typing import Any, TypeAlias
 
 from .._errors import InvalidQuery
-from .._names import stored_names
+from .._names import alias_table, layout
 from .._native import path_names, path_texts
 from .fields import model_of, warn_of_unknown
+from .patches import renaming
 from .refusal import Refusal
 from .shapes import UNKNOWN, Row, Shape, Unknown, as_row
 from .text import Text
@@ -30,9 +31,9 @@ from .writer import PathWriter, Purpose, argument_shape
 __all__ = [
     "Argument",
     "Purpose",
+    "as_stored",
     "item_in",
     "read_path",
-    "stored_name",
     "translate",
     "translate_step",
     "with_field",
@@ -105,10 +106,20 @@ def with_field(row: Argument, name: str, value: Argument) -> Argument:
     return Shape(Row, (shape.parts[0], *added.values()), names=tuple(added))
 
 
-def stored_name(row: Argument, name: str) -> str:
-    """The name under which the model of a result stores a field."""
+def as_stored(row: Argument, name: str) -> tuple[str, str] | None:
+    """The alias of a result's field, and the lambda that reads the field with stored names inside.
+
+    Returns `None` if its model would read it as it is.
+    """
     model = model_of(argument_shape(row))
-    return stored_names(model, [name], warns=False)[0]
+    inside = layout(model)
+    if not inside or not alias_table(model):
+        return None
+    stored, annotation = inside.field(name, warns=False)
+    if not layout(annotation):
+        return None if stored == name else (stored, f"lambda d: d[{name!r}]")
+    renamed = renaming(f"{{{name!r}: d[{name!r}]}}", repr(alias_table(model)))
+    return stored, f"lambda d: {renamed}[{stored!r}]"
 
 
 def item_in(items: Argument) -> Argument:

@@ -187,7 +187,7 @@ def hashable(term: Term) -> Term:
     """Returns a value as an element of a set or a key of a dict."""
     if term.shape.kind is not tuple:
         return term if term.shape.kind is Computed else stored(term)
-    return live(stored(term) if has_live(term.shape, MOMENTS) else term)
+    return live(stored(term) if has_live(term.shape, MOMENTS) or has_spelled(term.shape) else term)
 
 
 def as_text(term: Term) -> Term:

@@ -71,16 +71,9 @@ from .terms import (
 
 #: What becomes of the result: it is used as it is, only its truth counts, it sets fields, results
 #: are sorted by it, or an index has it. In "index order" a path has no default, as in an index.
-#: "by text" is for the definitions that release 0.1.2 has stored, which compare the texts of times.
+#: An index compares the texts of times, and so does a "condition by text", as in release 0.1.2.
 Purpose = Literal[
-    "value",
-    "condition",
-    "patch",
-    "order",
-    "index order",
-    "index",
-    "condition by text",
-    "index by text",
+    "value", "condition", "condition by text", "patch", "order", "index order", "index"
 ]
 
 _SYMBOLS: dict[type, str] = {
@@ -110,14 +103,12 @@ class Writer(FieldReader):
         self._names = set(function.names)
         #: Whether Python reaches the current expression for some documents only.
         self._is_conditional = False
-        self._is_by_text = False
         self._required = set(_required(function.body))
 
     def document_lambda(self, model: type | Shape | None, purpose: Purpose) -> tuple[str, Shape]:
         """Returns the draft of the whole lambda, and what a further step knows of its result."""
         self._document = self._declare(self._function.variables[0], argument_shape(model))
-        self._is_by_text = purpose.endswith("by text")
-        self._is_for_index = purpose == "index" or self._is_by_text
+        self._is_for_index = purpose in ("index", "condition by text")
         head, node = f"lambda {self._document.text}", self._function.body
         if purpose.startswith("condition"):
             return f"{head}: {self._condition(node).text}", UNKNOWN
@@ -134,6 +125,8 @@ class Writer(FieldReader):
         """Translates an expression. Only an owner of fields keeps what is known of its fields."""
         try:
             term = self._translate(node)
+            if self._is_for_index:
+                term = term._replace(is_plain_text=True)
             if term.shape.kind is re.Pattern and not may_be_pattern:
                 raise Refusal("a pattern is not a value; call its search, match or fullmatch")
             if term.shape.kind in (Row, Either) and not is_owner:
@@ -301,9 +294,8 @@ class Writer(FieldReader):
         names = helper.translation.split.variables
         if len(names) != len(given) or names[len(node.args) :] != [it.arg for it in node.keywords]:
             raise _Placed(f"{label(node)}: a function that is passed on takes one argument")
-        for name, it in zip(names, given, strict=True):
-            if isinstance(it, Term) and it.shape.kind is Iterator:
-                _check_one_use(name, helper.translation.split.body)
+        if any(isinstance(it, Term) and it.shape.kind is Iterator for it in given):
+            raise Refusal("a function could use an iterator only once; pass it a list")
         body = self._inside(helper, given, translate, node in self._required)
 
         # Python computes the arguments first, and they may raise.
@@ -330,7 +322,7 @@ class Writer(FieldReader):
                 helper.offset,
                 set(_required(function.body) if is_required else ()),
             )
-            self._variables = dict(zip(function.variables, map(_reusable, given), strict=True))
+            self._variables = dict(zip(function.variables, given, strict=True))
             try:
                 return translate(function.body)
             finally:
@@ -365,7 +357,7 @@ class Writer(FieldReader):
     def _attribute(self, owner: Term, name: str) -> Term:
         text, shape = owner.text, owner.shape
         kind: Any = shape.kind
-        is_unknown = kind is Either and self._is_by_text
+        is_unknown = kind is Either and self._is_for_index
         if not is_unknown and (field := field_of(shape, name, by_attribute=True)):
             return self._field(owner, name, field)
         if kind in (Row, Either):
@@ -414,10 +406,10 @@ class Writer(FieldReader):
                 result = self._shape_of(field, self._is_own_time(owner, name))
                 if shape.kind is Row and not is_typed_dict(model_of(shape)):
                     # This reads the dict that the step returns, so a time is its text.
-                    result = as_row(result)._replace(is_spelled=result.is_spelled)
+                    result = as_row(result)
         elif shape.kind is dict:
             check_comparable(key.shape, shape.parts[0])
-            key = key if self._is_by_text else beside(key, shape.parts[0])
+            key = beside(key, shape.parts[0])
             result = shape.parts[1]
         elif shape.kind is tuple and isinstance(name, int) and name < len(shape.parts):
             result = shape.parts[name]
@@ -548,8 +540,6 @@ class Writer(FieldReader):
             left = self._term(node.left)
             for operator, operand in zip(node.ops, node.comparators, strict=True):
                 right = self._term(operand)
-                if self._is_by_text:
-                    left, right = (it._replace(is_plain_text=True) for it in (left, right))
                 conditions += compare(left, _SYMBOLS[type(operator)], right, node in self._required)
                 left, self._is_conditional = right, True
         return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
@@ -735,18 +725,6 @@ def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
     elif body.shape.is_spelled or body.shape.kind not in (*MOMENTS, set):
         body = returned(body)
     return f"{head}: {body.text}", result
-
-
-def _check_one_use(name: str, body: ast.expr) -> None:
-    if sum(isinstance(it, ast.Name) and it.id == name for it in ast.walk(body)) > 1:
-        raise Refusal(f"{name!r} is an iterator, which is empty at its second use; pass a list")
-
-
-def _reusable(argument: Term | Helper) -> Term | Helper:
-    """An argument whose text can stand in several places."""
-    if isinstance(argument, Term) and argument.shape.kind is Iterator:
-        return Term(f"list({argument.text})", Shape(list, argument.shape.parts))
-    return argument
 
 
 def _binary(left: Term, symbol: str, right: Term) -> Term:
