@@ -15,6 +15,7 @@ from __future__ import annotations
 import functools
 import operator
 from collections.abc import Callable, Container
+from types import FunctionType
 from typing import Any, TypeAlias
 
 from .._errors import InvalidQuery
@@ -44,12 +45,6 @@ Argument: TypeAlias = type | Shape | None
 _Step: TypeAlias = tuple[tuple[str, dict[str, object] | None], Argument]
 
 
-class WithDefaults(str):
-    """The text of a lambda whose model expects missing fields. They get no note."""
-
-    has_defaults = True
-
-
 def translate(
     function: Callable[..., object] | str,
     model: Argument = None,
@@ -67,17 +62,27 @@ def translate(
     """
     if isinstance(function, str):
         return function, {}
-    text, values = _applied(function, model, purpose, lasting)
-    return text.bound(values, taken)
+    (text, parameters), _ = translate_step(function, model, taken, purpose, lasting)
+    return text, parameters or {}
 
 
 def translate_step(
-    function: Callable[..., object] | str, model: Argument, taken: Container[str], purpose: Purpose
+    function: Any, model: Argument, taken: Container[str], purpose: Purpose, lasting: bool = False
 ) -> _Step:
-    """As `translate`, for the native module. Also returns what is known of the lambda's result."""
-    if isinstance(function, str):
-        return (function, None), None
-    return _step(*_applied(function, model, purpose, False), taken)
+    """As `translate`. Also returns what is known of the lambda's result."""
+    if type(function) is not FunctionType:
+        if isinstance(function, str):
+            return (function, None), None
+        function = function if is_function(function) else _as_lambda(function)
+    try:
+        text, values = Translation.of(function).apply(function, model, purpose, lasting)
+    except (Refusal, RecursionError) as cause:
+        is_deep = isinstance(cause, RecursionError)
+        reason = "the lambda or a value is nested too deeply, or has a cycle" if is_deep else cause
+        code = function.__code__
+        place = f"{code.co_filename}, line {code.co_firstlineno}"
+        raise InvalidQuery(f"{reason} ({place})") from cause.__cause__
+    return text.bound(values, taken), text.result
 
 
 def read_path(
@@ -89,9 +94,10 @@ def read_path(
     for path in paths:
         warn_of_unknown(argument_shape(model), path_names(path))
     try:
-        return _step(_path_text(paths, is_dict, model, purpose), (), taken)
+        text = _path_text(paths, is_dict, model, purpose)
     except Refusal as cause:
         raise InvalidQuery(str(cause)) from None
+    return text.bound((), taken), text.result
 
 
 def with_field(row: Argument, name: str, value: Argument) -> Argument:
@@ -125,27 +131,6 @@ def as_stored(row: Argument, name: str) -> tuple[str, str] | None:
 def item_in(items: Argument) -> Argument:
     """What is known of the elements of a list that a lambda has returned."""
     return items.parts[0] if isinstance(items, Shape) and items.kind is Unknown else None
-
-
-def _applied(
-    function: Any, model: Argument, purpose: Purpose, lasting: bool
-) -> tuple[Text, tuple[object, ...]]:
-    function = function if is_function(function) else _as_lambda(function)
-    try:
-        return Translation.of(function).apply(function, model, purpose, lasting)
-    except (Refusal, RecursionError) as cause:
-        is_deep = isinstance(cause, RecursionError)
-        reason = "the lambda or a value is nested too deeply, or has a cycle" if is_deep else cause
-        code = function.__code__
-        place = f"{code.co_filename}, line {code.co_firstlineno}"
-        raise InvalidQuery(f"{reason} ({place})") from cause.__cause__
-
-
-def _step(text: Text, values: tuple[object, ...], taken: Container[str]) -> _Step:
-    source, parameters = text.bound(values, taken)
-    if text.has_defaults:
-        source = WithDefaults(source)
-    return (source, parameters), None if text.result == UNKNOWN else text.result
 
 
 @functools.lru_cache(maxsize=1024)

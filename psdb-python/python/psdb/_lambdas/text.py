@@ -9,22 +9,28 @@ from collections.abc import Container
 
 from .fields import FieldReader
 from .refusal import Refusal
-from .shapes import Shape
+from .shapes import UNKNOWN, Shape
 from .terms import RESERVED
+
+
+class WithDefaults(str):
+    """The text of a lambda whose model expects missing fields. They get no note."""
+
+    has_defaults = True
 
 
 class Text:
     """A finished lambda: its parameters have names, and its needless brackets are removed."""
 
-    __slots__ = ("_draft", "_renamed", "has_defaults", "parameters", "result", "text")
+    __slots__ = ("_draft", "_renamed", "parameters", "result", "text")
 
     def __init__(
         self, draft: str, result: Shape, writer: FieldReader, taken: Container[str]
     ) -> None:
         self._draft = (draft, result, writer.finished())
-        parameters, self.has_defaults = writer.parameters, writer.has_defaults
-        #: What a further step knows about its result.
-        self.result = result
+        parameters = writer.parameters
+        #: What a further step knows about its result, if anything.
+        self.result = None if result == UNKNOWN else result
         self._renamed: Text | None = None
 
         try:
@@ -44,7 +50,7 @@ class Text:
                     used.add(names[node.id])
                 node.id = names[node.id]
 
-        self.text = ast.unparse(tree)
+        self.text = (WithDefaults if writer.has_defaults else str)(ast.unparse(tree))
         self.parameters = [
             (name, parameters[mark].slot, parameters[mark].encode) for mark, name in names.items()
         ]

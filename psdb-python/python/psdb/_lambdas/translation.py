@@ -6,6 +6,7 @@ the lambda, and the writer puts its expression in place of the call.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from types import FunctionType, MethodType
 from typing import Any
 
@@ -24,30 +25,36 @@ _MAX_DEPTH = 12
 _PLAIN = frozenset({type(None), bool, int, float, str, dict, set, frozenset, type(len)})
 _ONE_ARGUMENT = Signature()
 
-# By the id of the code object, which the translation keeps alive.
-_translations: dict[tuple[int, bool, Signature], Translation] = {}
+# By the id of the code object, which the translation keeps alive, and by any unusual kind of call.
+_translations: dict[object, Translation] = {}
 
 
 class Translation:
     """The translation of all functions that have one code object, for one way to call them."""
 
-    __slots__ = ("_callees", "_code", "_collector", "_texts", "split")
+    __slots__ = ("_callees", "_code", "_collector", "_has_keywords", "_texts", "split")
 
     def __init__(self, function: FunctionType, is_method: bool, signature: Signature) -> None:
         self._code = function.__code__
         self._texts: dict[tuple[object, ...], Text] = {}
         self.split = outside.split(source.find(function), is_method, signature)
+        self._has_keywords = self.split.has_keywords
         self._collector = outside.collector(self.split, self._code)
         self._callees = [it for it in self.split.outside if it.signature]
 
     @staticmethod
     def of(function: Any, signature: Signature = _ONE_ARGUMENT) -> Translation:
         """Returns the translation of a function or a bound method."""
-        is_method = type(function) is MethodType
-        function = function.__func__ if is_method else function
-        key = (id(function.__code__), is_method, signature)
+        is_usual = type(function) is FunctionType and signature is _ONE_ARGUMENT
+        key = (
+            id(function.__code__)
+            if is_usual
+            else (id(function.__code__), type(function), signature)
+        )
         translation = _translations.get(key)
         if translation is None:
+            is_method = type(function) is MethodType
+            function = function.__func__ if is_method else function
             if len(_translations) >= _MAX_TRANSLATIONS:
                 _translations.clear()
             translation = _translations[key] = Translation(function, is_method, signature)
@@ -58,7 +65,7 @@ class Translation:
     ) -> tuple[Text, tuple[object, ...]]:
         """Returns the text for the outside values that `function` sees now, and these values."""
         checks = _LASTING_CHECKS if lasting else _CHECKS
-        values = self._collect(function, checks, None)
+        values = self._collect(function, checks, (None,))
         if self._callees:
             values = tuple(self._with_helpers([*values], 0, checks, 0))
 
@@ -74,16 +81,20 @@ class Translation:
             with_stored_names(patches.skeleton(self.split.body, values), argument)
         return text, values
 
-    def _collect(self, function: Any, checks: Checks, /, *given: Any, **named: Any) -> Any:
+    def _collect(
+        self, function: Any, checks: Checks, given: Sequence[Any], named: Any = None
+    ) -> Any:
         """Returns the outside values for a call with these arguments."""
         if type(function) is MethodType:
             given, function = (function.__self__, *given), function.__func__
         collect = FunctionType(
             self._collector, function.__globals__, None, function.__defaults__, function.__closure__
         )
-        if self.split.has_keywords:
+        if self._has_keywords:
             collect.__kwdefaults__ = function.__kwdefaults__
-        return collect(checks, *given, **named)
+        if len(given) == 1 and not named:
+            return collect(checks, given[0])
+        return collect(checks, *given, **(named or {}))
 
     def _with_helpers(
         self, values: list[Any], offset: int, checks: Checks, depth: int
@@ -145,7 +156,7 @@ def _helper(function: Any, call: Outside, values: list[Any], checks: Checks, dep
             raise Refusal("it calls itself, or too many other functions")
         translation = Translation.of(function, signature)
         given = [None] * signature.positional
-        own = translation._collect(function, checks, *given, **dict.fromkeys(signature.keywords))
+        own = translation._collect(function, checks, given, dict.fromkeys(signature.keywords))
     except (Refusal, TypeError) as cause:
         raise foreign_call(name, cause) from None
     offset = len(values)
@@ -164,7 +175,7 @@ def _checked(checks: Checks, function: Any, name: str) -> object:
         raise foreign_call(name, cause) from None
 
     def call(*given: Any, **named: Any) -> object:
-        for value in translation._collect(function, checks, *given, **named):
+        for value in translation._collect(function, checks, given, named):
             if isinstance(value, Raised) and isinstance(value.error, Refusal | RecursionError):
                 raise value.error
         return function(*given, **named)
