@@ -30,7 +30,7 @@ class Job:
     invoice: int
     article: str
     state: str = "new"
-    worker: str | None = None
+    worker: int | None = None
 
 
 class Shop:
