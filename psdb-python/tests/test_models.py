@@ -380,8 +380,21 @@ def test_a_result_of_set_is_a_dict_that_its_model_reads(psdb_client):
     read = doubled.select(lambda t: [t.at.hour, t["seat_count"], len(t["at"]), t["at"][:13]])
     assert read.to_list() == [[12, 2, 27, "2024-03-01T12"]]
     assert doubled.select(lambda t: datetime.fromisoformat(t.at).day).to_list() == [1]
-    doubled.set(stops=lambda t: [{"zip_code": 9}]).insert_into("copies")
+    moved = doubled.set(stops=lambda t: [{"zip_code": 9}])
+    assert moved.select(lambda t: [stop.zip_code for stop in t.stops]).to_list() == [[9]]
+    moved.insert_into("copies")
     assert (copies.get(trip).seat_count, copies.get(trip).stops) == (2, [Stop(zipCode=9)])
 
     trips.update(trip, {}, unset=["stops.0.zip_code"])
     assert trips.get(trip).stops == [Stop()]
+
+
+def test_the_items_of_a_typed_dict_are_stored_forms_after_a_step(psdb_client):
+    class Visit(TypedDict):
+        at: datetime
+
+    visits = psdb_client.create("visits", model=Visit)
+    visits.insert({"at": datetime.fromisoformat("2024-03-01T12:30Z")})
+    later = visits.pipeline().set(n=lambda v: 1)
+    read = later.select(lambda v: [v.get("at", "")[:13], len(v["at"])])
+    assert read.to_list() == [["2024-03-01T12", 27]]

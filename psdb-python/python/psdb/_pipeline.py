@@ -74,7 +74,7 @@ class Pipeline(Generic[T]):
             longer = longer._then(with_field(longer._model, name, known), "set", name, text)
             if copy:
                 # The model reads its alias, and programs of release 0.1.2 read the name.
-                stored, read = copy
+                stored, read, known = copy
                 known = with_field(longer._model, stored, known)
                 longer = longer._then(known, "set", stored, (read, None))
         return longer

@@ -24,7 +24,7 @@ from .._native import path_names, path_texts
 from .fields import model_of, warn_of_unknown
 from .patches import renaming
 from .refusal import Refusal
-from .shapes import UNKNOWN, Row, Shape, Unknown, as_row
+from .shapes import UNKNOWN, Row, Shape, Unknown, as_row, of_annotation
 from .text import Text
 from .translation import Translation, is_function
 from .writer import PathWriter, Purpose, argument_shape
@@ -108,12 +108,12 @@ def with_field(row: Argument, name: str, value: Argument) -> Argument:
             return None
         shape = Shape(Row, (UNKNOWN,))
     added = dict(zip(shape.names, shape.parts[1:], strict=True))
-    added[name] = value if isinstance(value, Shape) and value.kind is Row else UNKNOWN
+    added[name] = as_row(value) if isinstance(value, Shape) else UNKNOWN
     return Shape(Row, (shape.parts[0], *added.values()), names=tuple(added))
 
 
-def as_stored(row: Argument, name: str) -> tuple[str, str] | None:
-    """The alias of a result's field, and the lambda that reads the field with stored names inside.
+def as_stored(row: Argument, name: str) -> tuple[str, str, Argument] | None:
+    """The alias of a result's field, a lambda that reads it with stored names, and its shape.
 
     Returns `None` if its model would read it as it is.
     """
@@ -123,9 +123,9 @@ def as_stored(row: Argument, name: str) -> tuple[str, str] | None:
         return None
     stored, annotation = inside.field(name, warns=False)
     if not layout(annotation):
-        return None if stored == name else (stored, f"lambda d: d[{name!r}]")
+        return None if stored == name else (stored, f"lambda d: d[{name!r}]", None)
     renamed = renaming(f"{{{name!r}: d[{name!r}]}}", repr(alias_table(model)))
-    return stored, f"lambda d: {renamed}[{stored!r}]"
+    return stored, f"lambda d: {renamed}[{stored!r}]", of_annotation(annotation)
 
 
 def item_in(items: Argument) -> Argument:

@@ -247,7 +247,7 @@ def join(shapes: Iterable[Shape]) -> Shape:
 
 def item_of(shape: Shape) -> Shape:
     """Returns the shape of what iterating over a value yields."""
-    if shape.kind is dict:
+    if shape.kind is dict or (shape.kind is Unknown and shape.parts):
         return shape.parts[0]
     if shape.kind in COLLECTIONS:
         return join(shape.parts)

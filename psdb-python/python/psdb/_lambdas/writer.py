@@ -404,7 +404,7 @@ class Writer(FieldReader):
             result = added_field(shape, name) or UNKNOWN
             if field and field.stored_name == name:
                 result = self._shape_of(field, self._is_own_time(owner, name))
-                if shape.kind is Row and not is_typed_dict(model_of(shape)):
+                if shape.kind is Row:
                     # This reads the dict that the step returns, so a time is its text.
                     result = as_row(result)
         elif shape.kind is dict:
