@@ -1,4 +1,4 @@
-//! Proves that a pipeline says what it has dropped, or named in vain.
+//! Proves that a pipeline reports skipped documents, unknown fields and joins that cannot match.
 
 use psdb_core::client::Pipeline;
 use psdb_core::query::pipeline::{Join, SortKey, Summary};

@@ -60,7 +60,7 @@ def feed_filter(function: Lambda[Any], model: type | None, parameters: Parameter
 def value(
     key: Lambda[Any], model: Argument, taken: Container[str] | None, purpose: Purpose = "value"
 ) -> tuple[Text, Argument]:
-    """Translates a lambda, or the path of a field, which is None where it is missing.
+    """Translates a lambda, or the path of a field. A missing field reads as `None`.
 
     Also returns what a further step knows about its result.
     """

@@ -423,7 +423,7 @@ class Database(Generic[T]):
     def distinct(
         self, key: Lambda[T], filter: Lambda[T] | None = None, *, parameters: Parameters = None
     ) -> list[Any]:
-        """Returns the different values of a field or a lambda, in order. A missing one is None."""
+        """Returns the different values of a field or a lambda, in order; `None` if missing."""
         matching = self.pipeline(parameters=parameters)
         matching = matching if filter is None else matching.filter(filter)
         return matching.group(value=key).select("value").to_list()

@@ -36,7 +36,7 @@ def warn_of_skipped(skipped: Skipped) -> None:
 
 
 def warn_of_fields(notes: list[str]) -> None:
-    """Warns of the fields that a pipeline has named in vain."""
+    """Warns of the unknown fields of a pipeline, and of its joins that cannot match."""
     for note in notes:
         warn(note, FieldWarning)
 

@@ -1,7 +1,7 @@
 """Reads the fields of models: under their stored names, and with their defaults.
 
-A path such as "home.zip_code" means the same as the attributes in a lambda, except that it is None
-where a parent is None or missing.
+A path such as "home.zip_code" means the same as the attributes in a lambda, except that a null or
+missing parent gives `None`.
 """
 
 from __future__ import annotations

@@ -262,6 +262,8 @@ impl Code {
                         pending.extend(conditions.iter().chain([source]));
                     }
                 }
+
+                // Accesses, operators and calls.
                 Code::Field(inner, _)
                 | Code::Attribute(inner, _)
                 | Code::Unary(_, inner)
@@ -278,6 +280,8 @@ impl Code {
                         pending.push(key);
                     }
                 }
+
+                // Forms that may leave a part unevaluated.
                 Code::And(operands) | Code::Or(operands) => pending.extend(operands),
                 Code::Conditional(parts) => pending.extend(&**parts),
                 Code::Compare(first, rest) => {

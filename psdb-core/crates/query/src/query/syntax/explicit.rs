@@ -167,9 +167,13 @@ impl Writer<'_> {
                     _ => target.item(),
                 }
             }
+
+            // Here a text can meet a time.
             Kind::Call(..) => self.call(node),
             Kind::Compare(..) => self.compare(node),
             Kind::Binary(operator, left, right) => self.binary(*operator, left, right),
+
+            // These pass on what is known of their parts.
             Kind::Or(operands) => self.each(operands).into_iter().fold(Known::Nothing, Known::or),
             Kind::And(operands) => self.each(operands).pop().unwrap_or(Known::Other),
             Kind::Conditional(parts) => {
