@@ -144,6 +144,18 @@ pub enum Wanted {
     Skip(Timestamp),
     /// This piece of the record with the stamp, from 0.
     Piece(u32),
+    /// As `Matching`, but the page ends at the latest with this record.
+    MatchingUntil(ReadFilter, Stamp),
+}
+
+impl Wanted {
+    /// The filter that the changes have to match.
+    pub(crate) fn filter(&self) -> Option<&ReadFilter> {
+        match self {
+            Wanted::Matching(filter) | Wanted::MatchingUntil(filter, _) => Some(filter),
+            _ => None,
+        }
+    }
 }
 
 /// The answer to a [`FeedRequest`].

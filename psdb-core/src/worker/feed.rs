@@ -18,7 +18,7 @@ use super::fast_path::run_fast;
 use super::replicas::Replicas;
 use super::service::Answer;
 use crate::env::{Env, Task, task};
-use crate::protocol::{FeedPage, FeedRequest, SkippedDocuments, Wanted};
+use crate::protocol::{FeedPage, FeedRequest, SkippedDocuments};
 use crate::query::{BoundPrograms, Meter, Program, Programs, Purpose};
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, Shard, ShardView};
@@ -88,12 +88,12 @@ impl Feeds {
         request: FeedRequest,
         timeout: Duration,
     ) -> Answer<FeedPage> {
-        let filter = match &request.wanted {
-            Wanted::Matching(filter) => {
+        let filter = match request.wanted.filter() {
+            Some(filter) => {
                 let programs = BoundPrograms::new(&self.programs, filter.bindings.clone());
                 Some(programs.compile(Purpose::Filter, &filter.text)?)
             }
-            _ => None,
+            None => None,
         };
         let begun = self.env.instant();
         let longest = MAX_WAIT.min(timeout / 3);
@@ -154,7 +154,7 @@ impl Feeds {
         filter: Option<&Program>,
     ) -> Result<FeedPage> {
         let (request, filter) = (request.clone(), filter.cloned());
-        let skips = matches!(&request.wanted, Wanted::Matching(filter) if !filter.strict);
+        let skips = request.wanted.filter().is_some_and(|filter| !filter.strict);
         let read = move |meter: Meter| match state.feed(request.database)? {
             Some(feed) => {
                 feed.page(state.trees(), &request, filter.as_ref(), &meter.skipping_costly(skips))

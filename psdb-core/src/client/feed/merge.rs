@@ -29,8 +29,8 @@ use super::token::Token;
 use crate::client::route::feed_poll::{FeedPoll, Polled};
 use crate::client::route::reader_memory::Reservation;
 use crate::env::{Env, Instant};
-use crate::protocol::{Cause, FeedPage, FeedRecord, SkippedDocuments, Stamp};
-use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
+use crate::protocol::{Cause, FeedPage, FeedRecord, SkippedDocuments, Stamp, Wanted};
+use crate::types::{PlantedBug, Result, ShardId, is_planted};
 
 /// How long a shard waits for records, and the least time between two batches without events.
 const WAIT: Duration = Duration::from_secs(1);
@@ -52,26 +52,18 @@ pub(super) struct Merge {
     has_advanced: bool,
 }
 
-/// Skipped documents of one lane that are counted, although the token may be before some of them.
+/// The record after the token up to which the skipped documents of a shard are counted.
 ///
-/// A page does not say where they are. So a reader that has lost it asks again from its start, and
-/// leaves out that many.
-#[derive(Clone, Copy)]
-pub(super) struct Counted {
-    lane: usize,
-    /// They are the first ones after this record.
-    after: Stamp,
-    count: u64,
-}
+/// A page does not say where they are. So a reader that has lost it asks for pages that end there,
+/// and does not count theirs.
+pub(super) type Counted = (ShardId, Stamp);
 
 /// The records of one shard.
 struct Lane {
     shard: ShardId,
     polled: Arc<Polled>,
-    /// The record before the page.
-    start: Stamp,
-    /// How many skipped documents after the page are counted already.
-    surplus: u64,
+    /// The end of the last page whose skipped documents were counted.
+    counted: Stamp,
     /// How many records of the page are passed.
     passed: usize,
     /// The next record; `None` after the last one of the page.
@@ -92,13 +84,12 @@ impl Merge {
         awaits_all: bool,
     ) -> Merge {
         let now = source.database.router().env().instant();
-        let lane = |(number, (shard, stamp)): (usize, (&ShardId, &Stamp))| {
-            let counted = counted.iter().find(|it| it.lane == number);
-            let (start, surplus) = counted.map_or((*stamp, 0), |it| (it.after, it.count));
-            Lane { surplus, ..Lane::empty(&source, *shard, start, awaits_all) }
+        let lane = |(shard, stamp): (&ShardId, &Stamp)| {
+            let counted = counted.iter().find(|it| it.0 == *shard).map_or(*stamp, |it| it.1);
+            Lane::empty(&source, (*shard, counted), *stamp, awaits_all)
         };
         Merge {
-            lanes: shards.iter().zip(&token.stamps).enumerate().map(lane).collect(),
+            lanes: shards.iter().zip(&token.stamps).map(lane).collect(),
             returned: now,
             source,
             token,
@@ -140,11 +131,8 @@ impl Merge {
 
     /// What another merge from the same token must not count.
     pub(super) fn counted(&self) -> Vec<Counted> {
-        let of = |(lane, Lane { polled, start, surplus, head, .. }): (usize, &Lane)| match head {
-            Some(_) => Counted { lane, after: *start, count: polled.page.skipped.count + surplus },
-            None => Counted { lane, after: polled.page.end, count: *surplus },
-        };
-        self.lanes.iter().enumerate().map(of).filter(|counted| counted.count > 0).collect()
+        let ahead = self.lanes.iter().zip(&self.token.stamps).filter(|it| it.0.counted > *it.1);
+        ahead.map(|(lane, _)| (lane.shard, lane.counted)).collect()
     }
 
     /// Reserves the memory for the next records of these lanes, if they are large.
@@ -234,20 +222,17 @@ impl Merge {
     fn receive(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         let mut received = Poll::Pending;
         for number in 0..self.lanes.len() {
-            let (lane, place) = (&mut self.lanes[number], self.token.stamps[number]);
+            let lane = &mut self.lanes[number];
             if lane.head.is_some() {
                 continue;
             }
             match lane.next.poll_unpin(context) {
                 Poll::Pending => continue,
                 Poll::Ready(Ok(page)) => self.begin_page(number, page)?,
-                // Only records before the token may be gone. The count can then be too high.
-                Poll::Ready(Err(Error::FeedGap { .. })) if lane.polled.page.end < place => {
-                    *lane = Lane::empty(&self.source, lane.shard, place, false);
-                }
                 Poll::Ready(Err(error)) => {
                     lane.is_awaited = false;
-                    lane.next = poll(&self.source, lane.shard, lane.polled.page.end, WAIT);
+                    lane.next =
+                        poll(&self.source, (lane.shard, lane.counted), lane.polled.page.end, WAIT);
                     return Poll::Ready(Err(self.source.named(error)));
                 }
             }
@@ -256,18 +241,17 @@ impl Merge {
         received
     }
 
-    /// Replaces the page of a lane by the next. Leaves out what was returned or counted before.
+    /// Replaces the page of a lane by the next.
     fn begin_page(&mut self, number: usize, polled: Arc<Polled>) -> Result<()> {
         let (lane, page) = (&mut self.lanes[number], &polled.page);
-        let known = lane.surplus.min(page.skipped.count);
-        let count = page.skipped.count - known;
-        self.skipped.add(SkippedDocuments { count, ..page.skipped.clone() });
-        lane.surplus -= known;
+        if page.skipped.count > 0 && page.end > lane.counted {
+            self.skipped.add(page.skipped.clone());
+            lane.counted = page.end;
+        }
 
-        lane.passed = page.records.partition_point(|it| it.0 <= self.token.stamps[number]);
-        lane.start = lane.polled.page.end;
+        lane.passed = 0;
         lane.is_awaited = false;
-        lane.next = poll(&self.source, lane.shard, page.end, WAIT);
+        lane.next = poll(&self.source, (lane.shard, lane.counted), page.end, WAIT);
         lane.polled = polled;
         self.look_ahead(number)
     }
@@ -298,16 +282,22 @@ impl Merge {
 
 impl Lane {
     /// A lane that asks for its first page.
-    fn empty(source: &Source, shard: ShardId, start: Stamp, is_awaited: bool) -> Lane {
+    fn empty(source: &Source, (shard, counted): Counted, start: Stamp, is_awaited: bool) -> Lane {
         let router = source.database.router();
         let page = FeedPage { end: start, ..FeedPage::default() };
         let polled = router.polled(page, router.env().instant());
-        let next = poll(source, shard, start, if is_awaited { Duration::ZERO } else { WAIT });
-        Lane { shard, polled, start, surplus: 0, passed: 0, head: None, is_awaited, next }
+        let wait = if is_awaited { Duration::ZERO } else { WAIT };
+        let next = poll(source, (shard, counted), start, wait);
+        Lane { shard, polled, counted, passed: 0, head: None, is_awaited, next }
     }
 }
 
-fn poll(source: &Source, shard: ShardId, after: Stamp, wait: Duration) -> FeedPoll {
-    let request = source.request(after, source.wanted.clone(), wait);
+fn poll(source: &Source, (shard, counted): Counted, after: Stamp, wait: Duration) -> FeedPoll {
+    let request = match source.wanted.clone() {
+        Wanted::Matching(filter) if after < counted => {
+            source.request(after, Wanted::MatchingUntil(filter, counted), Duration::ZERO)
+        }
+        wanted => source.request(after, wanted, wait),
+    };
     source.database.router().core().poll_feed(shard, request, source.database.timeout())
 }

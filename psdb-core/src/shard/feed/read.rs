@@ -47,7 +47,7 @@ impl Feed {
         for segment in segments.iter().filter(|segment| segment.last > *after && low < high) {
             let (low, high) = (Bound::Excluded(&low[..]), Bound::Excluded(&high[..]));
             let mut pieces = trees.range(&segment.tree, low, high, Direction::Ascending);
-            let needs_all = matches!(wanted, Wanted::Matching(_) | Wanted::Document(_));
+            let needs_all = filter.is_some() || matches!(wanted, Wanted::Document(_));
             while let Some((stamp, record)) = next_record(&mut pieces, needs_all)? {
                 seen_bytes += record.len();
                 let selected = match wanted {
@@ -72,6 +72,9 @@ impl Feed {
                 }
 
                 page.end = stamp;
+                if matches!(wanted, Wanted::MatchingUntil(_, last) if stamp >= *last) {
+                    return Ok(page);
+                }
                 if seen_bytes >= PAGE_BYTES || meter.spent() >= last_step {
                     return Ok(FeedPage { is_full: true, ..page });
                 }
@@ -141,17 +144,15 @@ fn select(
         };
         kept.extend(is_wanted.then_some(delta));
     }
-    if let Wanted::Matching(filter) = wanted
+    if let Some(filter) = wanted.filter()
         && let Some((id, raised)) = skipped.first.take_if(|_| filter.strict)
     {
         return Err(Error::LambdaRaised { id, raised });
     }
     all_skipped.add(SkippedDocuments::of(skipped));
 
-    let is_needed = matches!(
-        (&record.cause, wanted),
-        (Cause::Clear(_), _) | (Cause::Part(_), Wanted::Matching(_))
-    );
+    let is_needed =
+        matches!((&record.cause, filter), (Cause::Clear(_), _) | (Cause::Part(_), Some(_)));
     if kept.is_empty() && !is_needed {
         return Ok(None);
     }

@@ -50,6 +50,8 @@ pub enum Feature {
     ExpiryUnits,
     /// A shard says which fields the rows of a pipeline had, and groups by the equality of `==`.
     NamedFields,
+    /// A page of a feed can end at a record that its reader names.
+    BoundedFeedPages,
 }
 
 impl Feature {
@@ -73,7 +75,8 @@ impl Feature {
             | Feature::TokensWithNow
             | Feature::PolledQueues
             | Feature::ExpiryUnits
-            | Feature::NamedFields => 5,
+            | Feature::NamedFields
+            | Feature::BoundedFeedPages => 5,
         }
     }
 
