@@ -86,9 +86,9 @@ impl Source {
             let snapshot = database.client().snapshot_of(vec![name.to_owned()]).await?;
             let info = &snapshot.route(name)?.info;
             let request = shard_calls::FeedState { database: info.id }.into();
-            let answers =
-                snapshot.cluster_snapshot().ask_all(&info.shards, &request, None, deadline).await;
-            let answers = match answers.map_err(moment_lost) {
+            let asking =
+                snapshot.cluster_snapshot().ask_all(&info.shards, &request, None, deadline);
+            let answers = match Source::in_turn(database, asking).await.map_err(moment_lost) {
                 // A replica is gone, and its state too.
                 Err(lost) if lost.is_unavailable() && !router.has_passed(deadline) => continue,
                 answers => answers?,
@@ -160,6 +160,12 @@ impl Source {
             kept.extend(has_it.unwrap_or(false).then_some(place));
         }
         kept
+    }
+
+    /// Does a part of a reader's start, in turn with those of other readers.
+    pub(super) async fn in_turn<T>(database: &Database, work: impl Future<Output = T>) -> T {
+        let router = database.router();
+        router.reader_starts.in_turn(router.env(), database.timeout(), work).await
     }
 
     /// The error of a shard, with the name of the database.

@@ -11,7 +11,8 @@ use super::place::Place;
 use super::reader::{Feed, SnapshotScan};
 use super::source::{Source, States, moment_lost};
 use super::token::Token;
-use crate::client::Database;
+use crate::client::route::reader_memory::Reservation;
+use crate::client::{Database, Snapshot};
 use crate::protocol::{ReadFilter, SNAPSHOT_PAGE_BYTES, Stamp, Wanted, shard_calls};
 use crate::query::{Arguments, Lambda, Purpose};
 use crate::sorted::SortedSet;
@@ -165,35 +166,51 @@ impl Watch {
     }
 
     async fn begin(&self, wanted: Wanted, now: Option<Timestamp>) -> Result<Feed> {
-        let (mut source, states, cluster_snapshot) = Source::at_moment(&self.database).await?;
+        let router = self.database.router();
+        let deadline = router.deadline(self.database.timeout());
+        let (mut source, states, snapshot) = loop {
+            let (source, states, moment) = Source::at_moment(&self.database).await?;
+            if !matches!(self.start, Start::Snapshot) {
+                break (source, states, None);
+            }
+            // Each shard has a page here, and the next one is on its way.
+            let reserved = source.reserve(2 * SNAPSHOT_PAGE_BYTES * states.len()).await?;
+            match self.scan(&moment, &wanted, reserved).await {
+                // A replica is gone, and its state too.
+                Err(lost) if lost.is_unavailable() && !router.has_passed(deadline) => {}
+                scan => break (source, states, Some(scan?)),
+            }
+        };
+
         let mut token = Token { now, ..source.end_of(&states) };
-        let time = self.database.router().env().now();
         if let Start::Since(time) = self.start {
             let time = outside_clearings(&states, time);
             token.stamps = source.locate(&states, time).await?;
             token.since = Some((time, states.values().map(|state| state.last().count).collect()));
         }
 
-        let mut snapshot = None;
-        if let Start::Snapshot = self.start {
-            let documents = cluster_snapshot.database(self.database.name());
-            let find = match &wanted {
-                Wanted::Matching(it) => {
-                    documents.find(it.bindings.lambda(Purpose::Filter, &it.text))
-                }
-                _ => documents.find_all(),
-            };
-            let mut find = if self.is_strict { find.strict() } else { find };
-            find.is_feed_snapshot = true;
-            // Each shard has a page here, and the next one is on its way.
-            let reserved = source.reserve(2 * SNAPSHOT_PAGE_BYTES * states.len()).await?;
-            let cursor = find.await.map_err(moment_lost)?.without_rerun();
-            snapshot = Some(SnapshotScan { cursor, time, reserved });
-        }
-
         source.wanted = wanted;
         source.is_live = self.is_live;
         Ok(Feed::new(source, states.into_keys().collect(), token, snapshot))
+    }
+
+    /// Begins to read the documents of a snapshot.
+    async fn scan(
+        &self,
+        moment: &Snapshot,
+        wanted: &Wanted,
+        reserved: Reservation,
+    ) -> Result<SnapshotScan> {
+        let documents = moment.database(self.database.name());
+        let find = match wanted {
+            Wanted::Matching(it) => documents.find(it.bindings.lambda(Purpose::Filter, &it.text)),
+            _ => documents.find_all(),
+        };
+        let mut find = if self.is_strict { find.strict() } else { find };
+        find.is_feed_snapshot = true;
+        let time = self.database.router().env().now();
+        let cursor = Source::in_turn(&self.database, find.into_future()).await;
+        Ok(SnapshotScan { cursor: cursor.map_err(moment_lost)?.without_rerun(), time, reserved })
     }
 
     async fn resume(&self, token: Token, wanted: &Wanted) -> Result<Feed> {
@@ -215,7 +232,7 @@ impl Watch {
                 database.router().ask_shard(*shard, call, deadline)
             };
             let checks: Vec<_> = shards.iter().zip(&token.stamps).map(check).collect();
-            match try_join_all(checks).await {
+            match Source::in_turn(database, try_join_all(checks)).await {
                 Err(off @ Error::FeedOff { .. }) => Err(source.named(off)),
                 Err(error) => Err(error.not_applied()),
                 Ok(_) if shards.len() != token.stamps.len() => Err(Error::feed_replaced()),

@@ -16,6 +16,7 @@ pub(super) mod options;
 pub(super) mod query_handle;
 mod queue;
 pub(super) mod reader_memory;
+mod reader_starts;
 pub(super) mod receipt;
 pub(super) mod router;
 mod session;

@@ -27,6 +27,7 @@ use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::map_cache::{MapCache, Route};
 use super::options::ClientOptions;
 use super::reader_memory::ReaderMemory;
+use super::reader_starts::ReaderStarts;
 use super::session::Session;
 use super::single::Combiners;
 use super::snapshot_rounds::SnapshotRounds;
@@ -79,6 +80,7 @@ pub(crate) struct RouterCore {
     pub(crate) combiners: Combiners,
     pub(super) polls: SharedPolls,
     pub(crate) reader_memory: ReaderMemory,
+    pub(crate) reader_starts: ReaderStarts,
     pub(crate) snapshots: SnapshotRounds,
     /// Each request that stops a query or a lock claim has a receiver of this, until it ends.
     pub(crate) stopping: tokio::sync::watch::Sender<()>,
@@ -160,6 +162,7 @@ impl RouterCore {
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
             reader_memory: ReaderMemory::default(),
+            reader_starts: ReaderStarts::default(),
             snapshots: SnapshotRounds::default(),
             programs: Programs::default(),
             stopping: tokio::sync::watch::Sender::new(()),
