@@ -46,12 +46,14 @@ const _: () = assert!(super::limits::CANCEL_EVERY == 4_096);
 #[doc(hidden)]
 pub fn path(text: &str) -> Result<FieldPath> {
     let program = Program::compile(text)?;
-    if let Some((column, word)) = refused_word(&lexer::tokens(text)?) {
+    let tokens = lexer::tokens(text)?;
+    if let Some((column, word)) = refused_word(&tokens) {
         let hint = Some("store the result in a field, and create the index on that");
         return Err(invalid(format!("the lambda of an index cannot use {word}"), column, hint));
     }
     // Earlier releases did not know a path with `or {}`. The same text must make the same index.
-    let field = program.field().filter(|_| !program.text().contains(" or {})"));
+    let has_or = tokens.iter().any(|it| matches!(&it.kind, TokenKind::Name(name) if name == "or"));
+    let field = program.field().filter(|_| !has_or);
     Ok(field.map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
 }
 
