@@ -192,9 +192,48 @@ async fn a_time_of_one_step_is_a_time_for_the_next() {
 
     let by_minute = timed().sort([SortKey::ascending(minute)]).select("lambda d: d._id");
     let by_time = timed().sort([SortKey::ascending(t)]).select("lambda d: d._id");
-    assert_eq!(results(by_time).await, results(by_minute).await);
+    let by_minute = results(by_minute).await.expect("runs");
+    assert_eq!(results(by_time).await.expect("runs"), by_minute);
     let groups = timed().group(Summary::by("t", t)).group(Summary::all().count("n"));
     assert_eq!(results(groups).await.expect("runs"), r#"[{"n": 20}]"#);
+    let copied = timed().select("lambda d: {k: v for k, v in d.items() if k != 'at'}");
+    let by_copy = copied.sort([SortKey::ascending(t)]).select("lambda d: d._id");
+    assert_eq!(results(by_copy).await.expect("runs"), by_minute);
+
+    // Without an offset the other text has no instant, and the two compare as texts.
+    let early = |bound: &str| {
+        let early = timed().filter(format!("lambda d: d.t < '{bound}'"));
+        results(early.group(Summary::all().count("n")))
+    };
+    assert_eq!(early("2024-03-10T02:00+01:00").await.expect("runs"), r#"[{"n": 12}]"#);
+    assert_eq!(early("2025-01-01T00:00").await.expect("runs"), r#"[{"n": 120}]"#);
     let span = timed().group(Summary::all().min("first", t).max("last", t)).select(in_minutes);
     assert_eq!(results(span).await.expect("runs"), "[570.0]");
+}
+
+#[tokio::test]
+async fn a_time_inside_a_result_is_a_time_for_the_next_step() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let events = filled(&cluster, 3).await;
+    let (time, id) = (&AT["lambda d: ".len()..], "lambda d: d._id");
+    let by_minute = events.pipeline().sort([SortKey::ascending("lambda d: d.minute")]).select(id);
+    let by_minute = results(by_minute).await;
+    let wide: String = (0..300).map(|n| format!("'f{n}': str({n}), ")).collect();
+
+    for (inside, first) in [
+        (format!("({time}, 1)"), "('2024-03-10T00:00Z', 1)"),
+        (format!("[{time} for _ in 'ab']"), "['2024-03-10T00:00Z', '2024-03-10T01:00+01:00']"),
+        (format!("[{{'at': {time}}}]"), "[{'at': '2024-03-10T00:00Z'}]"),
+    ] {
+        let made = format!("lambda d: {{{wide} '_id': d._id, 'v': {inside}}}");
+        let made = || events.pipeline().select(made.as_str());
+        let equal = made().filter(format!("lambda d: d.v == list({first})"));
+        let counted = results(equal.group(Summary::all().count("n"))).await;
+        assert_eq!(counted.expect("runs"), r#"[{"n": 6}]"#, "{inside}");
+        let groups = made().group(Summary::by("v", "lambda d: d.v"));
+        let counted = results(groups.group(Summary::all().count("n"))).await;
+        assert_eq!(counted.expect("runs"), r#"[{"n": 20}]"#, "{inside}");
+        let sorted = made().sort([SortKey::ascending("lambda d: d.v")]).select(id);
+        assert_eq!(results(sorted).await, by_minute, "{inside}");
+    }
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lambda::{Named, in_order, value_in};
 use super::syntax::bind::Room;
-use super::syntax::explicit::explicit;
+use super::syntax::explicit::{Role, explicit};
 use super::syntax::known::Known;
 use super::syntax::now::{self, NOW};
 use super::template::are_identical;
@@ -111,7 +111,7 @@ pub(super) fn compile(
     for (text, own) in lambdas.iter_mut().flatten() {
         let (own, shared) = (own.values()?, shared.values()?);
         let values = |name: &str| value_in(own, name).or_else(|| value_in(shared, name));
-        if let (Some(changed), _) = explicit(text, &values, &Known::Data, false)? {
+        if let (Some(changed), _) = explicit(text, &values, &Known::Data, Role::Query)? {
             (**text, is_changed) = (changed, true);
         }
     }

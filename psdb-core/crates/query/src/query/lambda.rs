@@ -19,7 +19,7 @@ use serde::{Serialize, Serializer};
 
 use super::bindings::{size_bytes, used_by};
 use super::syntax::bind::{Copies, Room, bind};
-use super::syntax::explicit::explicit;
+use super::syntax::explicit::{Role, explicit};
 use super::syntax::known::Known;
 use super::syntax::now::NOW;
 use super::syntax::slots::Slots;
@@ -101,7 +101,7 @@ impl Lambda {
         // The caller reports a mistake, with its column in the text as it was written.
         let is_valid = Program::compile(text).is_ok();
         let changed =
-            if is_valid { explicit(text, &|_| None, &Known::Data, false)?.0 } else { None };
+            if is_valid { explicit(text, &|_| None, &Known::Data, Role::Stored)?.0 } else { None };
         Ok(changed.unwrap_or_else(|| text.to_owned()))
     }
 

@@ -11,7 +11,7 @@ use super::spec::{Function, Join, PipelineSpec, SortKey, Step, Summary};
 use crate::env::Env;
 use crate::query::bindings::{size_bytes, used_by};
 use crate::query::lambda::value_in;
-use crate::query::syntax::explicit::explicit;
+use crate::query::syntax::explicit::{Role, explicit};
 use crate::query::syntax::known::Known;
 use crate::query::{Lambda, Parameters, PlanTree, Programs, lambda};
 use crate::types::{Error, FieldPath, Result, Value, read_field_path, validate_database_name};
@@ -251,7 +251,8 @@ impl Compiler<'_> {
         }
 
         let value = |name: &str| value_in(&values, name);
-        let (changed, known) = explicit(&lambda.text, &value, &self.row, is_key)?;
+        let role = if is_key { Role::Key } else { Role::Query };
+        let (changed, known) = explicit(&lambda.text, &value, &self.row, role)?;
         let program =
             changed.as_ref().map_or(Ok(program), |it| self.programs.bind(it, &values, &[]))?;
         let named = named_by(program.code(), lambda.has_defaults);

@@ -2,7 +2,11 @@
 //!
 //! A pipeline carries it from one step to the next, where a time has become a text.
 //!
+//! Invariant: `Data` is never a time or a duration, and `Other` never has a time inside.
+//!
 //! **See also:** `explicit`, which uses it.
+
+use std::collections::BTreeMap;
 
 use super::ast::Binary;
 
@@ -22,6 +26,8 @@ pub(crate) enum Known {
     Nothing,
     /// Stored data of any type.
     Data,
+    /// A number, a truth value, or a constant text that is no time.
+    Plain,
     /// A constant text that can be read as a time.
     Written(Form),
     /// The text of a time that an earlier step has computed.
@@ -29,21 +35,44 @@ pub(crate) enum Known {
     Time(Form),
     Duration,
     List(Box<Known>),
+    Set(Box<Known>),
     /// A list or a tuple that is written out.
     Items(Vec<Known>),
     /// An object. Its other fields are data.
     Fields(Vec<(String, Known)>),
     /// A built-in function, type or module.
     Name(&'static str),
-    /// Anything else. It is never read as a time.
+    /// Anything that has no time, such as a computed text.
     Other,
+    /// Anything at all.
+    Mixed,
 }
 
-/// The most fields of an object that are known, and the most bytes of what is known of each.
-const MAX_FIELDS: usize = 256;
-const FIELD_BYTES: usize = 4 << 10;
+/// The functions of `datetime` and `date` that make a time.
+const MAKERS: [&str; 6] = ["from", "utcfrom", "now", "utcnow", "today", "strptime"];
+/// The methods whose result can have a part of their owner or of an argument.
+const PASSING: [&str; 12] = [
+    "get",
+    "keys",
+    "values",
+    "items",
+    "copy",
+    "date",
+    "replace",
+    "astimezone",
+    "union",
+    "intersection",
+    "difference",
+    "symmetric_difference",
+];
 
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 19] = [
+    "map",
+    "filter",
+    "zip",
+    "enumerate",
+    "range",
+    "sum",
     "datetime",
     "date",
     "timedelta",
@@ -91,26 +120,52 @@ impl Known {
         Known::List(Box::new(item))
     }
 
+    /// A dict with computed keys.
+    pub(super) fn of_dict(key: Known, value: Known) -> Known {
+        Known::Data.or(key).or(value)
+    }
+
     pub(super) fn of_name(name: &str) -> Known {
         let other = if name == "now" { Known::Time(Form::Time) } else { Known::Other };
         NAMES.iter().find(|it| **it == name).map_or(other, |name| Known::Name(name))
     }
 
-    pub(super) fn has_time(&self) -> bool {
+    /// Whether it, or a part of it, passes a test.
+    fn has(&self, test: fn(&Known) -> bool) -> bool {
         match self {
-            Known::Text(_) | Known::Time(_) => true,
-            Known::List(item) => item.has_time(),
-            Known::Items(items) => items.iter().any(Known::has_time),
-            Known::Fields(fields) => fields.iter().any(|(_, field)| field.has_time()),
-            _ => false,
+            Known::List(item) | Known::Set(item) => item.has(test),
+            Known::Items(items) => items.iter().any(|it| it.has(test)),
+            Known::Fields(fields) => test(&Known::Data) || fields.iter().any(|it| it.1.has(test)),
+            single => test(single),
         }
+    }
+
+    pub(super) fn has_time(&self) -> bool {
+        self.has(|it| matches!(it, Known::Text(_) | Known::Time(_) | Known::Mixed))
+    }
+
+    /// Whether it has the text of a computed time with hours.
+    pub(super) fn has_computed_text(&self) -> bool {
+        self.has(|it| matches!(it, Known::Text(Form::Time | Form::Either)))
+    }
+
+    /// Whether all of it could have been stored.
+    fn is_data(&self) -> bool {
+        use Known::{Duration, Mixed, Name, Other, Time};
+        !self.has(|it| matches!(it, Time(_) | Duration | Name(_) | Other | Mixed))
+    }
+
+    /// What is known of a value that is made of these in an unknown way.
+    pub(super) fn made_of<'k>(parts: impl IntoIterator<Item = &'k Known>) -> Known {
+        let is_live = |it: &Known| matches!(it, Known::Time(_) | Known::Mixed);
+        if parts.into_iter().any(|it| it.has(is_live)) { Known::Mixed } else { Known::Other }
     }
 
     /// About how much memory a copy takes.
     pub(super) fn size_bytes(&self) -> usize {
         let part = |it: &Known| size_of::<Known>() + it.size_bytes();
         match self {
-            Known::List(item) => part(item),
+            Known::List(item) | Known::Set(item) => part(item),
             Known::Items(items) => items.iter().map(part).sum(),
             Known::Fields(fields) => fields.iter().map(|(name, it)| name.len() + part(it)).sum(),
             _ => 0,
@@ -121,63 +176,103 @@ impl Known {
     pub(crate) fn passed_on(self) -> Known {
         match self {
             _ if !self.has_time() => Known::Data,
-            Known::Time(form) => Known::Text(form),
+            Known::Time(form) | Known::Text(form) => Known::Text(form),
             Known::List(item) => Known::list(item.passed_on()),
             Known::Items(items) => Known::Items(items.into_iter().map(Known::passed_on).collect()),
             Known::Fields(fields) => {
-                Known::Fields(fields.into_iter().map(|(name, it)| (name, it.passed_on())).collect())
+                Known::object(fields.into_iter().map(|(name, it)| (name, it.passed_on())))
             }
-            text => text,
+            _ => Known::Data,
         }
+    }
+
+    fn object(fields: impl Iterator<Item = (String, Known)>) -> Known {
+        Known::Fields(fields.filter(|(_, it)| *it != Known::Data).collect())
     }
 
     /// What is known of a value that is one of the two.
     pub(super) fn or(self, other: Known) -> Known {
-        use Known::{Data, Fields, Items, List, Nothing, Other, Text, Time, Written};
+        use Known::{Data, Fields, Items, List, Nothing, Set, Text, Time};
         match (self, other) {
             (a, b) if a == b => a,
             (Nothing, it) | (it, Nothing) => it,
             (Items(none), it) | (it, Items(none)) if none.is_empty() => it,
             (Time(a), Time(b)) => Time(a.or(b)),
             (Text(a), Text(b)) => Text(a.or(b)),
+            (Items(a), Items(b)) if a.len() == b.len() => {
+                Items(a.into_iter().zip(b).map(|(a, b)| a.or(b)).collect())
+            }
             (a @ (List(_) | Items(_)), b @ (List(_) | Items(_))) => {
                 Known::list(a.item().or(b.item()))
             }
-            (Fields(a), b @ Fields(_)) => {
-                let both =
-                    |(name, it): (String, Known)| (name.clone(), it.or(b.clone().field(&name)));
-                Fields(a.into_iter().map(both).collect())
+            (Set(a), Set(b)) => Set(Box::new(a.or(*b))),
+            (Fields(a), Fields(b)) => {
+                let mut b: BTreeMap<_, _> = b.into_iter().collect();
+                let both = |(name, it): (String, Known)| {
+                    let other = b.remove(&name).unwrap_or(Data);
+                    (name, it.or(other))
+                };
+                let both: Vec<_> = a.into_iter().map(both).collect();
+                Known::object(both.into_iter().chain(b.into_iter().map(|it| (it.0, it.1.or(Data)))))
             }
-            (Data | Text(_) | Written(_), Data | Text(_) | Written(_)) => Data,
-            _ => Other,
+            (a, b) if a.is_data() && b.is_data() => Data,
+            (a, b) => Known::made_of([&a, &b]),
         }
     }
 
     /// An object with one more field.
     pub(crate) fn with_field(self, name: &str, value: Known) -> Known {
-        let mut fields = if let Known::Fields(fields) = self { fields } else { Vec::new() };
+        let mut fields = match self {
+            Known::Fields(fields) => fields,
+            Known::Mixed => return Known::Mixed,
+            Known::Other if !value.has_time() => return Known::Other,
+            _ => Vec::new(),
+        };
         fields.retain(|(other, _)| other != name);
-        if value != Known::Data && fields.len() < MAX_FIELDS && value.size_bytes() <= FIELD_BYTES {
+        if value.has_time() || !value.is_data() {
             fields.push((name.to_owned(), value));
         }
         Known::Fields(fields)
     }
 
-    pub(super) fn field(self, name: &str) -> Known {
-        match self {
-            Known::Fields(fields) => {
-                fields.into_iter().find(|it| it.0 == name).map_or(Known::Data, |it| it.1)
+    /// An object with the fields of another one, which may replace any.
+    pub(super) fn with_all(self, more: Known) -> Known {
+        match (self, more) {
+            (Known::Nothing, it) | (it, Known::Nothing) => it,
+            (own, Known::Fields(more)) => {
+                let own = own.or(Known::Fields(Vec::new()));
+                more.into_iter().fold(own, |own, (name, it)| own.with_field(&name, it))
             }
-            Known::Data => Known::Data,
-            _ => Known::Other,
+            (own, more) => own.or(more),
         }
     }
 
+    pub(super) fn field(&self, name: &str) -> Known {
+        match self {
+            Known::Fields(fields) => {
+                fields.iter().find(|it| it.0 == name).map_or(Known::Data, |it| it.1.clone())
+            }
+            Known::Data | Known::Other | Known::Mixed => self.clone(),
+            _ => Known::Nothing,
+        }
+    }
+
+    /// The element or the field that a computed key finds.
+    pub(super) fn entry(self) -> Known {
+        match self {
+            Known::Fields(fields) => fields.into_iter().fold(Known::Data, |all, it| all.or(it.1)),
+            other => other.item(),
+        }
+    }
+
+    /// Of a function, that is its result.
     pub(super) fn attribute(self, name: &str) -> Known {
         match (self, name) {
             (Known::Name("datetime"), "datetime" | "date" | "timedelta") => Known::of_name(name),
             (Known::Name("datetime"), "min" | "max") => Known::Time(Form::Time),
             (Known::Name("date"), "min" | "max") => Known::Time(Form::Date),
+            (owner @ Known::Name(_), _) => owner.result_of(name, &[]),
+            (Known::Time(_) | Known::Duration, _) => Known::Plain,
             (owner, _) => owner.field(name),
         }
     }
@@ -185,17 +280,18 @@ impl Known {
     /// Any one of its elements.
     pub(crate) fn item(self) -> Known {
         match self {
-            Known::List(item) => *item,
+            Known::List(item) | Known::Set(item) => *item,
             Known::Items(items) => items.into_iter().fold(Known::Nothing, Known::or),
-            Known::Data | Known::Fields(_) => Known::Data,
-            _ => Known::Other,
+            Known::Fields(_) => Known::Data,
+            Known::Data | Known::Other | Known::Mixed => self,
+            _ => Known::Plain,
         }
     }
 
     pub(super) fn item_at(self, position: Option<usize>) -> Known {
         match (self, position) {
             (Known::Items(mut items), Some(at)) if at < items.len() => items.swap_remove(at),
-            (list, _) => list.item(),
+            (list, _) => list.entry(),
         }
     }
 
@@ -203,56 +299,106 @@ impl Known {
         match self {
             Known::List(_) | Known::Items(_) => Known::list(self.item()),
             Known::Data | Known::Text(_) => Known::Data,
-            _ => Known::Other,
+            other => Known::made_of([&other]),
         }
     }
 
     /// The result of one of its methods.
-    pub(super) fn result_of(self, method: &str) -> Known {
+    pub(super) fn result_of(self, method: &str, given: &[Known]) -> Known {
+        let is_maker = MAKERS.iter().any(|it| method.starts_with(it));
         match (self, method) {
             (Known::Name("datetime"), "datetime" | "date" | "timedelta") => {
                 Known::result_of_function(method, Vec::new())
             }
-            (Known::Name(kind @ ("datetime" | "date")), _) => {
+            (Known::Name(kind @ ("datetime" | "date")), _) if is_maker => {
                 Known::result_of_function(kind, Vec::new())
             }
+            (Known::Name(_), _) => Known::made_of(given),
             (Known::Time(_), "date") => Known::Time(Form::Date),
             (time @ Known::Time(_), "replace" | "astimezone") => time,
-            (Known::Data, "get") => Known::Data,
-            (Known::Data, "values") => Known::list(Known::Data),
+            (owner, "get") => owner.entry().or(given.get(1).cloned().unwrap_or(Known::Nothing)),
+            (owner, "keys") => Known::list(owner.item()),
+            (owner, "values") => Known::list(owner.entry()),
+            (owner, "items") => {
+                Known::list(Known::Items(vec![owner.clone().item(), owner.entry()]))
+            }
+            (owner, _) if PASSING.contains(&method) => Known::made_of(given.iter().chain([&owner])),
             _ => Known::Other,
         }
     }
 
     /// The result of a built-in function, with these arguments by position.
     pub(super) fn result_of_function(name: &str, mut given: Vec<Known>) -> Known {
+        let items = |given: Vec<Known>| given.into_iter().map(Known::item).collect();
         match (name, given.len()) {
             ("datetime", _) => Known::Time(Form::Time),
             ("date", _) => Known::Time(Form::Date),
             ("timedelta", _) => Known::Duration,
+            ("range", _) => Known::list(Known::Plain),
             ("min" | "max", 1) => given.remove(0).item(),
             ("min" | "max", _) => Known::Items(given).item(),
-            ("sorted" | "list" | "tuple" | "set" | "reversed", 1) => {
-                Known::list(given.remove(0).item())
+            ("sorted" | "list" | "tuple" | "reversed", 1) => Known::list(given.remove(0).item()),
+            ("set", 1) => Known::Set(Box::new(given.remove(0).item())),
+            ("filter", 2) => Known::list(given.remove(1).item()),
+            ("map", 2..) => Known::list(match given.remove(0) {
+                Known::Name(name) => Known::result_of_function(name, items(given)),
+                result => result,
+            }),
+            ("zip", _) => Known::list(Known::Items(items(given))),
+            ("enumerate", 1..) => {
+                Known::list(Known::Items(vec![Known::Plain, given.remove(0).item()]))
             }
+            ("dict", 0) => Known::Nothing,
+            ("dict", 1) if matches!(given[0], Known::Data | Known::Fields(_)) => given.remove(0),
             ("abs", 1) if given[0] == Known::Duration => Known::Duration,
-            _ => Known::Other,
+            _ => Known::made_of(&given),
         }
     }
 
     pub(super) fn of_binary(operator: Binary, left: Known, right: Known) -> Known {
-        use Known::{Duration, Items, List, Other, Time};
+        use Known::{Duration, Items, List, Mixed, Plain, Set, Time};
         match (left, operator, right) {
+            (Plain, _, Plain) if !matches!(operator, Binary::Add | Binary::Modulo) => Plain,
             // Nothing but a duration can be added to a time.
             (Time(form), Binary::Add, _)
             | (_, Binary::Add, Time(form))
             | (Time(form), Binary::Subtract, Duration) => Time(form),
-            (Duration, Binary::Divide | Binary::FloorDivide, Duration) => Other,
+            (Duration, Binary::Divide | Binary::FloorDivide, Duration) => Plain,
+            (Mixed, ..) | (.., Mixed) => Mixed,
             (Time(_), Binary::Subtract, Time(_)) | (Duration, ..) | (.., Duration) => Duration,
             (a @ (List(_) | Items(_)), Binary::Add, b @ (List(_) | Items(_))) => {
                 Known::list(a.item().or(b.item()))
             }
-            _ => Other,
+            (a @ Set(_), _, b @ Set(_)) => a.or(b),
+            (a, _, b) => Known::made_of([&a, &b]),
+        }
+    }
+
+    /// Whether comparing the two can compare a text with a time, at any depth. Unless it `guesses`,
+    /// the text has to show that.
+    pub(super) fn meets(&self, other: &Known, guesses: bool) -> bool {
+        self.has_time_beside(other, guesses) || other.has_time_beside(self, guesses)
+    }
+
+    fn has_time_beside(&self, other: &Known, guesses: bool) -> bool {
+        use Known::{Data, Fields, Items, List, Mixed, Other, Set, Text, Time, Written};
+        let beside = |own: &Known, other: &Known| own.has_time_beside(other, guesses);
+        match (self, other) {
+            _ if !self.has_time() => false,
+            (Time(_), Data | Text(_) | Written(_)) => true,
+            (Time(_), Other | Mixed) => guesses,
+            (Text(_), _) => Known::common_form([self, other].into_iter()).is_some(),
+            (Mixed, _) => {
+                guesses && other.has(|it| matches!(it, Data | Text(_) | Written(_) | Other | Mixed))
+            }
+            (Items(own), Items(other)) => own.iter().zip(other).any(|(a, b)| beside(a, b)),
+            (Items(own), _) => {
+                let other = other.clone().item();
+                own.iter().any(|it| beside(it, &other))
+            }
+            (List(own) | Set(own), _) => beside(own, &other.clone().item()),
+            (Fields(own), _) => own.iter().any(|(name, it)| beside(it, &other.field(name))),
+            _ => false,
         }
     }
 

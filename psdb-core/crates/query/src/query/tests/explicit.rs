@@ -2,6 +2,8 @@
 //! writing them out again changes nothing.
 
 use crate::codec::EncodedDocument;
+use crate::query::syntax::explicit::{Role, explicit};
+use crate::query::syntax::known::Known;
 use crate::query::{Lambda, Program};
 use crate::types::Limits;
 
@@ -9,14 +11,19 @@ use crate::types::Limits;
 const DOCUMENT: &[u8] = br#"{
     "east": "2024-03-01T16:00:00+05:00", "csv": "2024-03-01 12:00:00Z", "day": "2024-03-01",
     "times": ["20240301T1200Z", null, 7], "none": null, "word": "not a time at all",
-    "items": [], "inner": {"keys": 2}, "scores": {"a": 1, "b": 2}
+    "items": [], "inner": {"keys": 2}, "scores": {"a": 1, "b": 2}, "k": "k", "zero": 0
 }"#;
 const NOON: &str = "datetime(2024, 3, 1, 12, tzinfo=timezone.utc)";
 
+fn sent(text: &str) -> String {
+    let (changed, _) = explicit(text, &|_| None, &Known::Data, Role::Query).unwrap();
+    changed.unwrap_or_else(|| text.to_owned())
+}
+
 /// The JSON of a lambda's value, or its exception.
 fn value(body: &str) -> String {
-    let text = Lambda::explicit_text(&format!("lambda d: {}", body.replace("NOON", NOON))).unwrap();
-    assert_eq!(Lambda::explicit_text(&text).unwrap(), text);
+    let text = sent(&format!("lambda d: {}", body.replace("NOON", NOON)));
+    assert_eq!(sent(&text), text, "{body}");
     let document = EncodedDocument::from_json(DOCUMENT, &Limits::DEFAULT).unwrap();
     let value = Program::compile(&text).unwrap().evaluate(&document);
     value.map_or_else(|error| format!("{error:?}"), |value| value.to_json())
@@ -33,7 +40,20 @@ fn a_text_beside_a_time_is_read_as_one() {
         "d.day == date(2024, 3, 1) and d.day < date(2024, 3, 2) and d.csv != date(2024, 3, 1)",
         "datetime.fromisoformat(d.east) < d.csv and NOON > '2024-03-01T12:30+01:00'",
         "d.east > d.csv and d.csv > '2024-03-01' and d.csv != '2024-03-01T12:00:00Z'",
-        "all(datetime > d.csv for datetime in [d.east])",
+        "all(datetime > d.csv for datetime in [d.east]) and all(date == NOON for date in [d.csv])",
+        "d.csv == NOON == d.csv != d.east and NOON == d.csv in [NOON]",
+        "(d.csv, 2) > (NOON, 1) and (d.csv, 1) in [(NOON, 0), (NOON, 1)] and [d.east] < [NOON, 0]",
+        "d.times == [NOON, None, 7] and {'at': NOON} == {'at': d.csv} and (d.csv,) != [NOON]",
+        "{NOON: 1}.get(d.csv) == {NOON: 1}[d.csv] == {d.csv: 1}[NOON] == 1",
+        "d.csv in {NOON: 1} and d.east not in {NOON: 1} and NOON in {d.east, d.csv}",
+        "d.none in (None, NOON) and d.csv in {None, NOON} and d.items in [[], NOON]",
+        "d.none == (NOON if d.zero else None) and (d.none and NOON) in d.times",
+        "d.none in [NOON] + [None] and d.none == {'k': NOON}.get('x')",
+        "(d.csv, 1) in {(NOON, 0), (NOON, 1)} and {d.csv: 1} == {NOON: 1} != {d.east: 1}",
+        "d.times.count(NOON) == 1 and [d.east, d.csv].index(NOON) == 1",
+        "{d.csv} == {NOON} and len({d.csv, d.east} & {NOON}) == 1 and {NOON}.issubset([d.csv])",
+        "max(map(datetime.fromisoformat, [d.csv, d.east])) == d.csv",
+        "NOON.isoformat() != d.csv and dict.get(d, 'csv') == NOON",
     ] {
         assert_eq!(value(body), "true", "{body}");
     }
@@ -45,6 +65,68 @@ fn a_text_beside_a_time_is_read_as_one() {
     ] {
         assert!(value(body).contains(exception), "{body}: {}", value(body));
     }
+}
+
+/// Expressions that have the value of `X`.
+const DETOURS: [&str; 27] = [
+    "X",
+    "[X, 1][d.zero]",
+    "(1, X)[-1]",
+    "([X] * 2)[1:][0]",
+    "{'k': X}[d.k]",
+    "{'k': X}.get(d.k)",
+    "{d.k: X}['k']",
+    "{'k': X, **d.inner}['k']",
+    "(d.inner | {'k': X}).k",
+    "dict(d.inner, k=X)['k']",
+    "dict([('k', X)])['k']",
+    "{n: X for n in 'k'}['k']",
+    "[v for n, v in {'k': X}.items()][0]",
+    "list({X: 1})[0]",
+    "d.get('missing', X)",
+    "d.get(d.word, X)",
+    "(d.none or X)",
+    "(X if d.k else '')",
+    "({'k': 1} if d.zero else {'k': X})['k']",
+    "(lambda v: v)(X)",
+    "(lambda a, v=X: v)(1)",
+    "(lambda g: g(X))(lambda v: v)",
+    "list(map(lambda v: v, [X]))[0]",
+    "[v for i, v in enumerate(filter(None, [X]))][0]",
+    "list(zip(*[[1], [X]]))[0][1]",
+    "max([], default=X)",
+    "sorted({X})[0]",
+];
+
+#[test]
+fn times_texts_and_durations_stay_what_they_are_on_any_detour() {
+    for (first, second) in DETOURS.iter().flat_map(|a| DETOURS.map(|b| (a, b))) {
+        let [time, text, hour] =
+            ["NOON", "d.csv", "timedelta(hours=1)"].map(|it| first.replace('X', it));
+        let [other, east] = ["NOON", "d.east"].map(|it| second.replace('X', it));
+        for body in [
+            format!("{text} == {other} and {east} != {time} and {east} < {time} <= {other}"),
+            format!("{other} - {hour} == d.east and ({time} - {east}).seconds == 3600"),
+            format!("{} == d.csv", second.replace('X', &time)),
+            format!("any(map(lambda t: t >= {other}, [{time}, {text}]))"),
+        ] {
+            assert_eq!(value(&body), "true", "{body}");
+        }
+    }
+}
+
+#[test]
+fn a_name_that_hides_what_reads_a_time_is_refused() {
+    let hiding = |body| Lambda::explicit_text(&format!("lambda type: {body} == date(2024, 3, 1)"));
+    let error = hiding("type.day").unwrap_err().to_string();
+    assert!(error.contains("the name 'type' hides"), "{error}");
+    hiding("date.fromisoformat(type.day)").unwrap();
+}
+
+#[test]
+fn a_stored_lambda_that_may_have_worked_keeps_its_text() {
+    let text = "lambda d: dict([(1, date.fromisoformat(d['day']))])[1] > date(2024, 1, 1)";
+    assert_eq!(Lambda::explicit_text(text).unwrap(), text);
 }
 
 #[test]

@@ -1,0 +1,351 @@
+//! Rewrites the places where a text meets a time.
+//!
+//! Where the lambda shows which side is the text, that side is read, in a form that the planner
+//! knows. Elsewhere, as inside tuples or behind `x or now`, [`BESIDE`] decides while it runs.
+
+use std::sync::LazyLock;
+
+use super::Writer;
+use crate::query::syntax::ast::{Argument, Comparator, Kind, Literal, Made, Node};
+use crate::query::syntax::known::{Form, Known};
+use crate::query::syntax::parser;
+use crate::types::Value;
+
+/// Takes itself, `x` and `y`. Returns `x` with a time for each text where `y` has a time.
+const BESIDE: &str = "lambda f, x, y: (x if not x[:4].isdigit() \
+    else datetime.fromisoformat(x) if isinstance(y, datetime) and len(x) >= 10 \
+    else datetime.date.fromisoformat(x) if isinstance(y, datetime.date) and len(x) == 10 \
+    else x) if isinstance(x, str) \
+    else (list if isinstance(x, list) else tuple)([f(f, a, b) for a, b in zip(x, [*y, *x])]) \
+    if isinstance(x, (list, tuple)) and isinstance(y, (list, tuple)) \
+    else {key: f(f, v, y.get(key)) for k, v in x.items() \
+    for key in ([k] if k in y else [*(b for b in y if f(f, k, b) == b), k][:1])} \
+    if isinstance(x, dict) and isinstance(y, dict) \
+    else {[*(b for b in sorted(y) if f(f, a, b) == b), a][0] for a in sorted(x)} \
+    if isinstance(x, set) and isinstance(y, set) else x";
+
+/// The container `y`, with `x` in place of each key or element that is the same time.
+const WITH_KEY: &str = "y if isinstance(y, str) \
+    else {x if k != x and f(f, x, k) == f(f, k, x) else k: v for k, v in y.items()} \
+    if isinstance(y, dict) else [x if k != x and f(f, x, k) == f(f, k, x) else k \
+    for k in (sorted(y) if isinstance(y, set) else y)]";
+
+/// The methods that look for their first argument.
+const SEARCHES: [&str; 3] = ["get", "count", "index"];
+/// The methods that compare the elements of two sets.
+const OF_SETS: [&str; 6] =
+    ["intersection", "difference", "symmetric_difference", "issubset", "issuperset", "isdisjoint"];
+
+/// An expression, and what is known of it.
+type Operand<'a> = (&'a mut Node, &'a Known);
+
+/// Whether this is a call with [`BESIDE`].
+pub(super) fn is_written(node: &Node) -> bool {
+    static PARSED: LazyLock<Node> =
+        LazyLock::new(|| parser::parse(&format!("lambda X: {BESIDE}")).expect("a template").1);
+    matches!(&node.kind, Kind::Call(_, given) if given.len() == 3 && given[0].value == *PARSED)
+}
+
+impl Writer<'_> {
+    /// Reads the texts of computed times, at any depth.
+    pub(super) fn read_computed(&mut self, node: &mut Node, known: &Known) {
+        match (&mut node.kind, known) {
+            _ if !known.has_computed_text() || self.copied > super::COPIED_BYTES => {}
+            (_, Known::Text(form)) => {
+                self.write(node, &format!("X and ({})", form.reading("X")), None);
+            }
+            (Kind::Tuple(items) | Kind::List(items), Known::Items(each)) => {
+                items
+                    .iter_mut()
+                    .zip(each)
+                    .for_each(|(item, known)| self.read_computed(item, known));
+            }
+            (_, Known::Items(each)) => {
+                let items: Vec<_> = (0..each.len()).map(|at| format!("X[{at}]")).collect();
+                let mut list = node.clone();
+                self.write(&mut list, &format!("[{}]", items.join(", ")), None);
+                self.read_computed(&mut list, known);
+                self.write(node, "X and type(X)(Y)", Some(&list));
+            }
+            (_, Known::List(item) | Known::Set(item)) => {
+                let own = self.own.clone();
+                let mut element = Node::new(Kind::Name(own.clone()), node.column);
+                self.read_computed(&mut element, item);
+                let template = match known {
+                    Known::Set(_) => format!("{{Y for {own} in sorted(X)}}"),
+                    _ => format!("X and type(X)([Y for {own} in X])"),
+                };
+                self.write(node, &template, Some(&element));
+            }
+            (_, Known::Fields(fields)) => {
+                let mut entries = vec![(None, node.clone())];
+                for (name, known) in fields.iter().filter(|it| it.1.has_computed_text()) {
+                    let (name, mut field) = (Node::of_value(&name.as_str().into()), node.clone());
+                    self.write(&mut field, "X and X[Y]", Some(&name));
+                    self.read_computed(&mut field, known);
+                    entries.push((Some(name), field));
+                }
+                self.write(node, "X and Y", Some(&Node::new(Kind::Dict(entries), node.column)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns a call that computes `body` of `x` and `y`, with [`BESIDE`] as `f`.
+    fn while_running(&mut self, (x, a): Operand<'_>, body: &str, (y, b): Operand<'_>) -> Node {
+        let (mut x, mut y) = (x.clone(), y.clone());
+        self.read_computed(&mut x, a);
+        self.read_computed(&mut y, b);
+        self.copied += BESIDE.len();
+        self.write(&mut x, &format!("(lambda f, x, y: {body})({BESIDE}, X, Y)"), Some(&y));
+        x
+    }
+
+    /// Returns `operation`, whose two `{}` are the operands with their texts read.
+    pub(super) fn beside(
+        &mut self,
+        left: Operand<'_>,
+        operation: &str,
+        right: Operand<'_>,
+    ) -> Node {
+        let body = operation.replacen("{}", "f(f, x, y)", 1).replacen("{}", "f(f, y, x)", 1);
+        self.while_running(left, &body, right)
+    }
+
+    /// Makes a container have `key`, if it has the same time in another form.
+    pub(super) fn search(
+        &mut self,
+        (key, a): Operand<'_>,
+        (container, b): (&mut Node, &mut Known),
+    ) {
+        if !is_written(container) && a.meets(&b.clone().item(), self.guesses) {
+            self.read_computed(key, a);
+            *container = self.while_running((key, &Known::Mixed), WITH_KEY, (container, b));
+            *b = Known::Mixed;
+        }
+    }
+
+    /// The call of a method, whose parts are visited.
+    pub(super) fn method(&mut self, node: &mut Node, mut owner: Known, given: &[Known]) -> Known {
+        let Kind::Call(function, arguments) = &mut node.kind else { return Known::Other };
+        let Kind::Attribute(target, method) = &mut function.kind else { return Known::Other };
+        let (Some(Argument { value, .. }), Some(first)) = (arguments.first_mut(), given.first())
+        else {
+            return owner.result_of(method, given);
+        };
+
+        if SEARCHES.contains(&method.as_str()) && !matches!(owner, Known::Name(_)) {
+            self.search((value, first), (target, &mut owner));
+        } else if OF_SETS.contains(&method.as_str()) && given.len() == 1 {
+            let other = Known::Set(Box::new(first.clone().item()));
+            if owner.meets(&other, self.guesses) {
+                self.write(value, "set(X)", None);
+                *node =
+                    self.beside((target, &owner), &format!("{{}}.{method}({{}})"), (value, &other));
+                return Known::Mixed;
+            }
+        }
+        match &value.kind {
+            Kind::Constant(Literal::Str(name)) if method == "get" => {
+                owner.field(name).or(given.get(1).cloned().unwrap_or(Known::Nothing))
+            }
+            _ => owner.result_of(method, given),
+        }
+    }
+
+    /// Makes `min`, `max` or `sorted` without a key order by time.
+    pub(super) fn order(&mut self, arguments: &mut Vec<Argument>, given: &mut Vec<Known>) {
+        if arguments.iter().any(|it| it.name.as_deref() == Some("key")) {
+            return;
+        }
+        if arguments.iter().filter(|it| it.name.is_none()).count() > 1 {
+            let nodes = arguments.iter_mut().map(|it| &mut it.value);
+            self.same_form(nodes.zip(given).collect());
+        } else if let Some(item) = given.first().map(|it| it.clone().item())
+            && item.has_computed_text()
+        {
+            let own = self.own.clone();
+            let mut key = Node::new(Kind::Name(own.clone()), 0);
+            self.read_computed(&mut key, &item);
+            let mut value = Node::of_value(&Value::Null);
+            self.write(&mut value, &format!("lambda {own}: Y"), Some(&key));
+            arguments.push(Argument { name: Some("key".into()), value });
+            given.push(Known::Other);
+        }
+    }
+
+    /// Reads as times the texts among values that meet a time.
+    pub(super) fn same_form(&mut self, operands: Vec<(&mut Node, &mut Known)>) {
+        let Some(common) = Known::common_form(operands.iter().map(|it| &*it.1)) else { return };
+        for (node, known) in operands {
+            if let Some(form) = known.form_to_read(common) {
+                self.read(node, form);
+                *known = Known::Time(form);
+            }
+        }
+    }
+
+    pub(super) fn compare(&mut self, node: &mut Node) -> Known {
+        let Kind::Compare(first, rest) = &mut node.kind else { return Known::Other };
+        let comparators: Vec<_> = rest.iter().map(|it| it.0).collect();
+        let mut operands: Vec<_> =
+            std::iter::once(&mut **first).chain(rest.iter_mut().map(|it| &mut it.1)).collect();
+        let mut known: Vec<_> = operands.iter_mut().map(|it| self.node(it)).collect();
+        let has_live_time = known.iter().any(|it| matches!(it, Known::Time(_)));
+        if has_live_time && comparators.iter().all(|it| is_order(*it)) {
+            self.same_form(operands.iter_mut().map(|it| &mut **it).zip(&mut known).collect());
+        }
+
+        let meets = |at: usize| match comparators[at] {
+            Comparator::Is | Comparator::IsNot => false,
+            it if is_membership(it) && is_written(operands[at + 1]) => false,
+            it if is_membership(it) => known[at].meets(&known[at + 1].clone().item(), self.guesses),
+            _ => known[at].meets(&known[at + 1], self.guesses),
+        };
+        let meetings: Vec<_> = (0..comparators.len()).map(meets).collect();
+        if !meetings.contains(&true) {
+            return Known::Plain;
+        }
+
+        // `a == b == c` becomes `a == b and b == c`.
+        let mut tests = Vec::new();
+        for (at, comparator) in comparators.into_iter().enumerate() {
+            let (mut test, mut right) = (operands[at].clone(), operands[at + 1].clone());
+            let (a, b) = (&known[at], &known[at + 1]);
+            let plain = format!("X {} Y", comparator.symbol());
+            if at > 0 {
+                self.copied += super::printer::print_expression(&test).len();
+            }
+            if is_membership(comparator) && meetings[at] {
+                as_list(&mut right);
+            }
+            match comparator {
+                _ if !meetings[at] => self.write(&mut test, &plain, Some(&right)),
+                it if is_order(it)
+                    && Known::common_form([a, b].into_iter()).is_some()
+                    && !has_live_time =>
+                {
+                    self.write(&mut test, &order_of_texts(it), Some(&right));
+                }
+                it if !is_order(it) && self.equality((&mut test, a), it, (&right, b)) => {}
+                it if is_membership(it) => {
+                    self.search((&mut test, a), (&mut right, &mut b.clone()));
+                    self.write(&mut test, &plain, Some(&right));
+                }
+                it => {
+                    let operation = format!("{{}} {} {{}}", it.symbol());
+                    test = self.beside((&mut test, a), &operation, (&mut right, b));
+                    // So a second pass sees that this is no time.
+                    self.write(&mut test, "X is True", None);
+                }
+            }
+            tests.push(test);
+        }
+        *node = match tests.len() {
+            1 => tests.remove(0),
+            _ => Node::new(Kind::And(tests), node.column),
+        };
+        Known::Plain
+    }
+
+    /// Whether an expression that is known as a time is one for every document, and never a null.
+    fn is_never_null(&self, node: &Node) -> bool {
+        match &node.kind {
+            Kind::Name(name) => {
+                ["now", "datetime", "date"].contains(&&**name) && !self.is_variable(name)
+            }
+            Kind::Attribute(_, name) if ["date", "replace", "astimezone"].contains(&&**name) => {
+                true
+            }
+            Kind::Attribute(inner, _) | Kind::Call(inner, _) => self.is_never_null(inner),
+            Kind::Binary(_, a, b) => self.is_never_null(a) || self.is_never_null(b),
+            _ => false,
+        }
+    }
+
+    /// Makes `left` the whole test, if that compares a text with a time. Unlike an order, it raises
+    /// for no value of another type.
+    fn equality(
+        &mut self,
+        (left, a): Operand<'_>,
+        comparator: Comparator,
+        (right, b): (&Node, &Known),
+    ) -> bool {
+        let is_membership = is_membership(comparator);
+        let item = if is_membership { b.clone().item() } else { b.clone() };
+        let Some(common) = Known::common_form([a, &item].into_iter()) else { return false };
+        let [x, y] = [a, &item].map(|known| known.form_to_read(common));
+        // A null would not pass the test of a text, and has to equal a null.
+        let are_times = match &right.kind {
+            Kind::List(items) | Kind::Tuple(items) => items.iter().all(|it| self.is_never_null(it)),
+            _ => self.is_never_null(right),
+        };
+        match (x, y) {
+            (Some(_), Some(_)) => {}
+            (Some(_), None) if are_times => {}
+            (None, Some(_)) if self.is_never_null(left) => {}
+            _ => return false,
+        }
+
+        let own = self.own.clone();
+        let other = if is_membership && y.is_some() { own.as_str() } else { "Y" };
+        let mut tests: Vec<_> = [(x, "X"), (y, other)]
+            .iter()
+            .filter_map(|(form, name)| form.map(|it| it.test(name)))
+            .collect();
+        let read = |form: Option<Form>, name: &str| {
+            form.map_or(name.to_owned(), |it| format!("({})", it.reading(name)))
+        };
+        let symbol = if is_membership && y.is_none() { "in" } else { "==" };
+        tests.push(format!("{} {symbol} {}", read(x, "X"), read(y, other)));
+        let mut template = tests.join(" and ");
+        if x.is_some() && y.is_some() {
+            // Two nulls are equal, and so are two texts that are no times.
+            template = format!("X == {other} or {template}");
+        }
+        if other == own {
+            let items = if matches!(b, Known::Set(_)) {
+                "(sorted(Y) if type(Y) is set else Y)"
+            } else {
+                "Y"
+            };
+            template = format!("any({template} for {own} in {items})");
+        }
+        if matches!(comparator, Comparator::NotEqual | Comparator::NotIn) {
+            template = format!("not ({template})");
+        }
+        self.write(left, &template, Some(right));
+        true
+    }
+}
+
+/// The template that orders the text of a computed time and another text: as times if Python could,
+/// and otherwise as texts.
+fn order_of_texts(comparator: Comparator) -> String {
+    let [x, y] = ["X", "Y"].map(|name| Form::Time.reading(name));
+    let [is_x, is_y] =
+        ["X", "Y"].map(|name| format!("{} and len({name}) > 10", Form::Time.test(name)));
+    let fit = format!("{is_x} and {is_y} and ({x}.tzinfo is None) == ({y}.tzinfo is None)");
+    format!("{x} {0} {y} if {fit} else X {0} Y", comparator.symbol())
+}
+
+/// Turns a set that is made here into a list, which has an order.
+fn as_list(node: &mut Node) {
+    match &mut node.kind {
+        Kind::Set(items) => node.kind = Kind::List(std::mem::take(items)),
+        Kind::Comprehension(parts) if parts.made == Made::Set => parts.made = Made::List,
+        Kind::Call(function, _) if function.kind == Kind::Name("set".into()) => {
+            function.kind = Kind::Name("list".into());
+        }
+        _ => {}
+    }
+}
+
+fn is_order(comparator: Comparator) -> bool {
+    use Comparator::{Greater, GreaterEqual, Less, LessEqual};
+    matches!(comparator, Less | LessEqual | Greater | GreaterEqual)
+}
+
+fn is_membership(comparator: Comparator) -> bool {
+    matches!(comparator, Comparator::In | Comparator::NotIn)
+}

@@ -1,0 +1,507 @@
+//! Writes out what a lambda means beyond Python, so that any node and any stored lambda has only
+//! Python's rules.
+//!
+//! ```text
+//! d["at"] > now          datetime.fromisoformat(d["at"]) > now
+//! d["at"] == now         type(d["at"]) is str and ... and datetime.fromisoformat(d["at"]) == now
+//! d.items                d["items"]
+//! sort by d["t"]         d["t"] and datetime.fromisoformat(d["t"])    if a step has computed t
+//! ```
+//! The client does this once, before a lambda is sent or stored. What is a time follows from the
+//! text alone ([`Known`]). This file walks the tree, and `meeting` writes the comparisons.
+//!
+//! Invariant: doing it again changes nothing.
+
+mod meeting;
+
+use super::ast::{Argument, Binary, Comprehension, Kind, Literal, Made, Node, Target};
+use super::known::{Form, Known};
+use super::lexer::invalid;
+use super::{parser, printer};
+use crate::query::eval::datetime::DateTime;
+use crate::query::eval::object::{Method, Type};
+use crate::types::{Error, Result, Value};
+
+/// The built-in names in what is written.
+const USED_NAMES: [&str; 13] = [
+    "datetime",
+    "date",
+    "type",
+    "isinstance",
+    "str",
+    "list",
+    "tuple",
+    "set",
+    "dict",
+    "len",
+    "any",
+    "sorted",
+    "zip",
+];
+/// The methods of `dict`, which are also plausible names of fields.
+const DICT_METHODS: [&str; 4] = ["items", "keys", "values", "get"];
+/// The attributes of a time.
+const PARTS: [&str; 8] =
+    ["year", "month", "day", "hour", "minute", "second", "microsecond", "tzinfo"];
+
+/// The most bytes that are copied: of repeated expressions, and of what is known of variables. Both
+/// could otherwise grow exponentially with the nesting.
+const COPIED_BYTES: usize = 1 << 20;
+
+/// Returns the value of a parameter.
+pub(crate) type Values<'v> = &'v dyn Fn(&str) -> Option<&'v Value>;
+
+/// What becomes of a lambda.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Query,
+    /// Its results are ordered or grouped.
+    Key,
+    /// It defines an index or a rule. One that has worked in release 0.1.2 must keep its text, so
+    /// only what certainly compares a text with a time is changed.
+    Stored,
+}
+
+/// The lambda as it is sent; `None` if that is `text`. Also returns what is known of its result.
+/// `argument` is what it gets.
+pub(crate) fn explicit(
+    text: &str,
+    values: Values<'_>,
+    argument: &Known,
+    role: Role,
+) -> Result<(Option<String>, Known)> {
+    let parsed = (argument.has_time() || may_change(text)).then(|| parser::parse(text));
+    let Some(Ok((parameter, mut body))) = parsed else { return Ok((None, Known::Data)) };
+
+    let underscores =
+        text.split("time").map(|rest| rest.len() - rest.trim_start_matches('_').len());
+    let mut writer = Writer {
+        values,
+        variables: vec![(parameter.clone(), argument.clone())],
+        own: format!("time_{}", "_".repeat(underscores.max().unwrap_or(0))),
+        guesses: role != Role::Stored,
+        is_changed: false,
+        copied: 0,
+        refusal: None,
+    };
+    let result = writer.node(&mut body);
+    if role == Role::Key {
+        writer.read_computed(&mut body, &result);
+    }
+    if writer.copied > COPIED_BYTES {
+        let reason = "the lambda is too large once its times are written out";
+        return Err(invalid(reason, 1, Some("nest fewer comparisons and lists of times")));
+    }
+    writer.refusal.map_or(Ok(()), Err)?;
+    Ok((writer.is_changed.then(|| printer::print_lambda(&parameter, &body)), result))
+}
+
+/// False if a lambda certainly has no time, and no method of `dict` that is not called.
+fn may_change(text: &str) -> bool {
+    let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
+    let mut rest = text;
+    while let Some(start) = rest.find(is_in_word) {
+        let (before, word) = rest.split_at(start);
+        let (word, after) = word.split_at(word.find(|c| !is_in_word(c)).unwrap_or(word.len()));
+        let is_attribute = before.trim_end().ends_with('.');
+        let is_quoted = before.ends_with(['"', '\'']) && after.starts_with(['"', '\'']);
+        match word {
+            "now" | "datetime" | "date" if !is_attribute && !is_quoted => return true,
+            _ if is_attribute && DICT_METHODS.contains(&word) && !after.starts_with('(') => {
+                return true;
+            }
+            _ => rest = after,
+        }
+    }
+    false
+}
+
+struct Writer<'v> {
+    values: Values<'v>,
+    /// The innermost comes last.
+    variables: Vec<(String, Known)>,
+    /// The variable of the loops that are written.
+    own: String,
+    /// Whether values that only may be a text and a time are compared as such.
+    guesses: bool,
+    is_changed: bool,
+    copied: usize,
+    refusal: Option<Error>,
+}
+
+impl Writer<'_> {
+    fn name(&mut self, name: &str) -> Known {
+        let Some((_, known)) = self.variables.iter().rev().find(|(other, _)| other == name) else {
+            return (self.values)(name).map_or_else(|| Known::of_name(name), of_constant);
+        };
+        self.copied += known.size_bytes();
+        known.clone()
+    }
+
+    fn is_variable(&self, name: &str) -> bool {
+        self.variables.iter().any(|(other, _)| other == name)
+    }
+
+    /// Refuses the lambda if one of its names hides a built-in one that this expression needs.
+    fn check_names(&mut self, written: &mut Node, column: u32) {
+        if let Kind::Name(name) = &written.kind
+            && USED_NAMES.contains(&name.as_str())
+            && (self.is_variable(name) || (self.values)(name).is_some())
+        {
+            let reason = format!("the name '{name}' hides a function that reads a text as a time");
+            let hint = Some("give the variable or the parameter another name");
+            self.refusal.get_or_insert_with(|| invalid(reason, column, hint));
+        }
+        written.visit_parts(&mut |part| self.check_names(part, column));
+    }
+
+    /// Replaces a node by `template`, in which `X` stands for it and `Y` for `other`.
+    fn write(&mut self, node: &mut Node, template: &str, other: Option<&Node>) {
+        fn fill(node: &mut Node, x: &Node, y: &Node) {
+            match &node.kind {
+                Kind::Name(name) if name == "X" => *node = x.clone(),
+                Kind::Name(name) if name == "Y" => *node = y.clone(),
+                _ => node.visit_parts(&mut |part| fill(part, x, y)),
+            }
+        }
+        for (name, part) in [('X', &*node), ('Y', other.unwrap_or(node))] {
+            let copies = template.matches(name).count().saturating_sub(1);
+            self.copied += copies * printer::print_lambda("X", part).len();
+        }
+        if self.copied > COPIED_BYTES {
+            return;
+        }
+        let (_, mut written) = parser::parse(&format!("lambda X: {template}")).expect("a template");
+        self.check_names(&mut written, node.column);
+        fill(&mut written, node, other.unwrap_or(node));
+        (*node, self.is_changed) = (written, true);
+    }
+
+    /// Reads a text as a time.
+    fn read(&mut self, node: &mut Node, form: Form) {
+        self.write(node, &form.reading("X"), None);
+    }
+
+    fn node(&mut self, node: &mut Node) -> Known {
+        match &mut node.kind {
+            _ if self.copied > COPIED_BYTES => Known::Other,
+            Kind::Constant(Literal::None) => Known::Nothing,
+            Kind::Constant(Literal::Str(text)) => of_text(text),
+            Kind::Constant(_) => Known::Plain,
+            Kind::Name(name) => self.name(name),
+            Kind::Attribute(..) => self.attribute(node, false),
+            Kind::Subscript(target, index) => {
+                let (mut owner, key) = (self.node(target), self.node(index));
+                if !matches!(owner, Known::List(_) | Known::Items(_)) {
+                    self.search((index, &key), (target, &mut owner));
+                }
+                match &index.kind {
+                    Kind::Constant(Literal::Str(name)) => owner.field(name),
+                    Kind::Slice(_) => owner.slice(),
+                    Kind::Constant(Literal::Int(at)) => owner.item_at(usize::try_from(at).ok()),
+                    _ => owner.entry(),
+                }
+            }
+
+            // Here a text can meet a time.
+            Kind::Call(..) => self.call(node),
+            Kind::Compare(..) => self.compare(node),
+            Kind::Binary(..) => self.binary(node),
+
+            // These pass on what is known of their parts.
+            Kind::Or(operands) => self.each(operands).into_iter().fold(Known::Nothing, Known::or),
+            Kind::And(operands) => self.each(operands).pop().unwrap_or(Known::Nothing),
+            Kind::Conditional(parts) => {
+                self.node(&mut parts.condition);
+                self.node(&mut parts.then).or(self.node(&mut parts.otherwise))
+            }
+            Kind::Set(items) => Known::Set(Box::new(Known::Items(self.each(items)).item())),
+            Kind::List(items) | Kind::Tuple(items) => {
+                let each = self.each(items);
+                if items.iter().any(|item| matches!(item.kind, Kind::Starred(_))) {
+                    return Known::list(Known::Items(each).item());
+                }
+                Known::Items(each)
+            }
+            Kind::Starred(list) => self.node(list).item(),
+            Kind::Dict(entries) => self.dict(Known::Nothing, entries),
+            Kind::Comprehension(parts) => self.comprehension(parts),
+            Kind::Lambda(..) => self.function(node, &[], &Known::Mixed),
+            Kind::Unary(_, operand) => match self.node(operand) {
+                Known::Duration => Known::Duration,
+                Known::Plain | Known::Data => Known::Plain,
+                _ => Known::Other,
+            },
+            Kind::Slice(_) => {
+                node.visit_parts(&mut |part| drop(self.node(part)));
+                Known::Plain
+            }
+            Kind::FString(_) => {
+                node.visit_parts(&mut |part| drop(self.node(part)));
+                Known::Other
+            }
+        }
+    }
+
+    fn each(&mut self, nodes: &mut [Node]) -> Vec<Known> {
+        nodes.iter_mut().map(|node| self.node(node)).collect()
+    }
+
+    /// The entries of a dict, on top of `dict`.
+    fn dict(&mut self, mut dict: Known, entries: &mut [(Option<Node>, Node)]) -> Known {
+        for (key, value) in entries {
+            let (known_key, value) = (key.as_mut().map(|key| self.node(key)), self.node(value));
+            if let Known::Fields(fields) = &dict {
+                self.copied += fields.len() / 8;
+            }
+            dict = match (key.as_ref().map(|key| &key.kind), known_key) {
+                (Some(Kind::Constant(Literal::Str(name))), _) => dict.with_field(name, value),
+                (_, Some(key)) => dict.with_all(Known::of_dict(key, value)),
+                (_, None) => dict.with_all(value),
+            };
+        }
+        dict
+    }
+
+    /// A lambda. Returns what is known of its result. Its first arguments are `given`.
+    fn function(&mut self, node: &mut Node, given: &[Known], others: &Known) -> Known {
+        let Kind::Lambda(parameters, body) = &mut node.kind else { return self.argument(node) };
+        let mut variables = Vec::new();
+        for (at, parameter) in parameters.iter_mut().enumerate() {
+            let default = parameter.default.as_mut().map_or(Known::Nothing, |it| self.argument(it));
+            let known = given.get(at).cloned().unwrap_or_else(|| default.or(others.clone()));
+            variables.push((parameter.name.clone(), known));
+        }
+        let outer = self.variables.len();
+        self.variables.extend(variables);
+        let known = self.node(body);
+        self.variables.truncate(outer);
+        known
+    }
+
+    fn comprehension(&mut self, parts: &mut Comprehension) -> Known {
+        let outer = self.variables.len();
+        let copied = copied_dict(parts).map(|name| self.name(name));
+        for clause in &mut parts.clauses {
+            let item = self.node(&mut clause.source).item();
+            self.declare(&clause.target, item);
+            self.each(&mut clause.conditions);
+        }
+        let element = self.node(&mut parts.element);
+        let known = match &mut parts.value {
+            Some(value) => {
+                let value = self.node(value);
+                copied.unwrap_or_else(|| Known::of_dict(element, value))
+            }
+            None if parts.made == Made::Set => Known::Set(Box::new(element)),
+            None => Known::list(element),
+        };
+        self.variables.truncate(outer);
+        known
+    }
+
+    fn declare(&mut self, target: &Target, known: Known) {
+        match target {
+            Target::Name(name) => self.variables.push((name.clone(), known)),
+            Target::Many(targets) => {
+                for (at, target) in targets.iter().enumerate() {
+                    self.copied += known.size_bytes();
+                    if self.copied > COPIED_BYTES {
+                        return;
+                    }
+                    self.declare(target, known.clone().item_at(Some(at)));
+                }
+            }
+        }
+    }
+
+    /// An argument of a call. There `d.get` is the method, as in `max(d, key=d.get)`.
+    fn argument(&mut self, node: &mut Node) -> Known {
+        match &node.kind {
+            Kind::Attribute(_, name) if name == "get" => self.attribute(node, true).entry(),
+            _ => self.node(node),
+        }
+    }
+
+    /// `target.name`. Of a method, returns what is known of its owner.
+    fn attribute(&mut self, node: &mut Node, is_method: bool) -> Known {
+        let Kind::Attribute(target, name) = &mut node.kind else { return Known::Other };
+        let mut owner = self.node(target);
+        let of_time = |it: Method| it.belongs_to(Type::DateTime) && !it.belongs_to(Type::Str);
+        let is_of_time = PARTS.contains(&name.as_str()) || Method::named(name).is_some_and(of_time);
+        if let Known::Text(form) = owner
+            && is_of_time
+        {
+            self.read(target, form);
+            owner = Known::Time(form);
+        }
+        if is_method {
+            return owner;
+        }
+        if owner == Known::Mixed && PARTS.contains(&name.as_str()) {
+            return Known::Other;
+        }
+
+        let known = owner.clone().attribute(name);
+        if DICT_METHODS.contains(&name.as_str()) && owner != Known::Name("dict") {
+            let name = Node::of_value(&name.as_str().into());
+            *node = Node::new(Kind::Subscript(target.clone(), Box::new(name)), node.column);
+            self.is_changed = true;
+        }
+        known
+    }
+
+    fn call(&mut self, node: &mut Node) -> Known {
+        let is_written = meeting::is_written(node);
+        let Kind::Call(function, arguments) = &mut node.kind else { return Known::Other };
+        if is_written {
+            arguments[1..].iter_mut().for_each(|it| drop(self.node(&mut it.value)));
+            return Known::Mixed;
+        }
+        let owner = match function.kind {
+            Kind::Attribute(..) => self.attribute(function, true),
+            Kind::Lambda(..) => Known::Nothing,
+            _ => self.node(function),
+        };
+        let mut given = self.arguments(function, &owner, arguments);
+        match (&function.kind, owner) {
+            (Kind::Attribute(..), owner) => self.method(node, owner, &given),
+            (Kind::Lambda(..), _) => {
+                let is_plain = |it: &&Argument| it.name.is_none() && !is_spread(it);
+                let (first, others) = given.split_at(arguments.iter().take_while(is_plain).count());
+                self.function(function, first, &Known::Items(others.to_vec()).item())
+            }
+            (_, Known::Name(name)) => {
+                if ["min", "max", "sorted"].contains(&name) {
+                    self.order(arguments, &mut given);
+                }
+                result_of_built_in(name, arguments, given)
+            }
+            (Kind::Name(name), _) if !self.is_variable(name) => Known::Other,
+            // A function is known by its result.
+            (_, result) => result,
+        }
+    }
+
+    /// The arguments of a call. A lambda among them gets the items of the others.
+    fn arguments(
+        &mut self,
+        function: &Node,
+        owner: &Known,
+        arguments: &mut [Argument],
+    ) -> Vec<Known> {
+        let is_lambda = |it: &Argument| matches!(it.value.kind, Kind::Lambda(..));
+        let mut given = Vec::new();
+        let mut values = Vec::new();
+        for argument in arguments.iter_mut() {
+            let known = (!is_lambda(argument)).then(|| self.argument(&mut argument.value));
+            values.extend(known.clone().filter(|_| argument.name.is_none()));
+            given.push(known.unwrap_or(Known::Nothing));
+        }
+        if !arguments.iter().any(is_lambda) {
+            return given;
+        }
+
+        let others = match &function.kind {
+            Kind::Lambda(..) if may_change(&printer::print_expression(function)) => Known::Mixed,
+            _ => Known::made_of(&given),
+        };
+        let items = match owner {
+            Known::Name("min" | "max") if values.len() > 1 => vec![Known::Items(values).item()],
+            Known::Name(_) if !arguments.iter().any(is_spread) => {
+                values.into_iter().map(Known::item).collect()
+            }
+            _ => Vec::new(),
+        };
+        for (argument, known) in arguments.iter_mut().zip(&mut given).filter(|it| is_lambda(it.0)) {
+            self.copied += items.iter().map(Known::size_bytes).sum::<usize>();
+            *known = self.function(&mut argument.value, &items, &others);
+        }
+        given
+    }
+
+    fn binary(&mut self, node: &mut Node) -> Known {
+        let Kind::Binary(operator, left, right) = &mut node.kind else { return Known::Other };
+        let (operator, mut a) = (*operator, self.node(left));
+        if let (Binary::BitOr, Kind::Dict(entries)) = (operator, &mut right.kind) {
+            return self.dict(a, entries);
+        }
+        let mut b = self.node(right);
+        if operator == Binary::Subtract {
+            self.same_form(vec![(&mut **left, &mut a), (&mut **right, &mut b)]);
+        }
+        let has_duration = a == Known::Duration || b == Known::Duration;
+        for (node, known) in [(&mut **left, &mut a), (&mut **right, &mut b)] {
+            let is_computed = has_duration || operator == Binary::Subtract;
+            if let Known::Text(form) = *known
+                && is_computed
+            {
+                self.read(node, form);
+                *known = Known::Time(form);
+            }
+        }
+
+        let compares = matches!(operator, Binary::Subtract | Binary::BitAnd | Binary::BitXor);
+        if compares && a.meets(&b, self.guesses) {
+            *node =
+                self.beside((left, &a), &format!("{{}} {} {{}}", operator.symbol()), (right, &b));
+            return Known::Mixed;
+        }
+        Known::of_binary(operator, a, b)
+    }
+}
+
+fn is_spread(argument: &Argument) -> bool {
+    matches!(argument.value.kind, Kind::Starred(_))
+}
+
+/// The result of a built-in function, where `given` is what is known of each argument.
+fn result_of_built_in(name: &str, arguments: &[Argument], mut given: Vec<Known>) -> Known {
+    let named = given.split_off(arguments.iter().filter(|it| it.name.is_none()).count());
+    let is_maker = ["datetime", "date", "timedelta"].contains(&name);
+    let result = if arguments.iter().any(is_spread) && !is_maker {
+        Known::made_of(&given)
+    } else {
+        Known::result_of_function(name, given)
+    };
+
+    let keywords = arguments.iter().filter_map(|it| it.name.as_deref());
+    keywords.zip(named).fold(result, |result, (keyword, value)| match (name, keyword) {
+        ("dict", _) => result.with_field(keyword, value),
+        (_, "default" | "start") => result.or(value),
+        _ => result,
+    })
+}
+
+/// The variable `d` of `{k: v for k, v in d.items() if ...}`.
+fn copied_dict(parts: &Comprehension) -> Option<&str> {
+    let ([clause], Some(value)) = (&parts.clauses[..], &parts.value) else { return None };
+    let Kind::Call(function, _) = &clause.source.kind else { return None };
+    let Kind::Attribute(owner, method) = &function.kind else { return None };
+    let (Kind::Name(k), Kind::Name(v), Kind::Name(dict)) =
+        (&parts.element.kind, &value.kind, &owner.kind)
+    else {
+        return None;
+    };
+    let pair = Target::Many(vec![Target::Name(k.clone()), Target::Name(v.clone())]);
+    (method == "items" && clause.target == pair).then_some(dict)
+}
+
+fn of_constant(value: &Value) -> Known {
+    match value {
+        Value::Null => Known::Nothing,
+        Value::String(text) => of_text(text),
+        Value::Array(values) => {
+            Known::list(values.iter().map(of_constant).fold(Known::Nothing, Known::or))
+        }
+        Value::Object(_) => Known::Data,
+        _ => Known::Plain,
+    }
+}
+
+fn of_text(text: &str) -> Known {
+    match DateTime::parse(text) {
+        Some(_) => Known::Written(if text.len() > 10 { Form::Time } else { Form::Date }),
+        None => Known::Plain,
+    }
+}
