@@ -468,6 +468,8 @@ def wrapper(*arguments):
         (lambda f: f["year"] > helper(1), "cannot call 'helper'"),
         (lambda f: endless(f), "calls itself"),
         (lambda f: mean(len(t) for t in f["tags"]), "an iterator only once"),
+        (lambda f: mean(f["sizes"] or (len(t) for t in f["tags"])), "an iterator only once"),
+        (lambda f: mean(f.get("sizes", map(len, f["tags"]))), "an iterator only once"),
         (lambda f: OBJECT.helper(f), "cannot call 'OBJECT.helper'"),
         (lambda f: os.path.exists(f["title"]), "cannot call 'os.path.exists'"),
         (lambda f: sorted(f["tags"], key=helper), "cannot call 'helper'"),
@@ -626,3 +628,13 @@ def test_the_examples_of_the_manual():
     test = doctest.DocTestParser().get_doctest(text, {"__name__": __name__}, "manual", None, 0)
     failed, attempted = doctest.DocTestRunner(optionflags=doctest.ELLIPSIS).run(test)
     assert failed == 0 and attempted > 10
+
+
+def test_a_time_among_other_values_is_found_in_any_spelling(psdb_client):
+    events = psdb_client.create("events")
+    events.insert({"at": "2020-05-17 14:00+02:00", "pair": ["20200517T1200Z", 1]})
+    mixed, pair, rates = [NOON, "never"], [NOON, 1], {(NOON, 1): 2, ("any",): 3}
+    assert events.count(lambda e: e["at"] in mixed and e["pair"] == pair) == 1
+    assert events.count(lambda e: rates.get((e["at"], 1)) == 2 and mixed.count(e["at"])) == 1
+    spelled = [NOON + timedelta(days=1), "2020-05-17 14:00+02:00"]
+    assert events.count(lambda e: e["at"] in spelled) == 1

@@ -372,21 +372,39 @@ def test_a_result_of_set_is_a_dict_that_its_model_reads(psdb_client):
     class Trip(pydantic.BaseModel):
         at: datetime
         seat_count: int = pydantic.Field(alias="seatCount")
-        stops: list[Stop]
+        stops: list[Stop] = pydantic.Field(alias="allStops")
 
     trips, copies = (psdb_client.create(name, model=Trip) for name in ("trips", "copies"))
-    trip = trips.insert(Trip(at="2024-03-01T12:00Z", seatCount=1, stops=[{"zipCode": 7}]))
+    trip = trips.insert(Trip(at="2024-03-01T12:00Z", seatCount=1, allStops=[{"zipCode": 7}]))
     doubled = trips.pipeline().set(seat_count=lambda t: t.seat_count * 2)
     read = doubled.select(lambda t: [t.at.hour, t["seat_count"], len(t["at"]), t["at"][:13]])
     assert read.to_list() == [[12, 2, 27, "2024-03-01T12"]]
     assert doubled.select(lambda t: datetime.fromisoformat(t.at).day).to_list() == [1]
+    assert doubled.set(seatCount=lambda t: 5).select(lambda t: t["seat_count"]).to_list() == [5]
     moved = doubled.set(stops=lambda t: [{"zip_code": 9}])
     assert moved.select(lambda t: [stop.zip_code for stop in t.stops]).to_list() == [[9]]
+    more = doubled.set(stops=lambda t: [*t.stops, {"zip_code": 9}])
+    assert more.select(lambda t: [stop.zip_code for stop in t.stops]).to_list() == [[7, 9]]
+    each = trips.pipeline().unnest(lambda t: [3, 4], "seat_count")
+    assert each.select(lambda t: t["seatCount"]).to_list() == [3, 4]
     moved.insert_into("copies")
     assert (copies.get(trip).seat_count, copies.get(trip).stops) == (2, [Stop(zipCode=9)])
 
     trips.update(trip, {}, unset=["stops.0.zip_code"])
     assert trips.get(trip).stops == [Stop()]
+
+
+def test_find_selects_a_time_as_it_is_spelled(psdb_client):
+    @dataclass
+    class Visit:
+        at: datetime
+
+    at = "2024-03-01 12:00+01:00"
+    visits = psdb_client.create("visits", model=Visit)
+    psdb_client["visits"].insert({"at": at})
+    assert [*visits.find(select="at"), *visits.find(select=lambda v: v.at)] == [at, at]
+    assert list(visits.find(select=["at"])) == list(visits.find(select=lambda v: {"at": v.at}))
+    assert list(visits.find(select=lambda v: {"at": v.at, "h": v.at.hour})) == [{"at": at, "h": 12}]
 
 
 def test_the_items_of_a_typed_dict_are_stored_forms_after_a_step(psdb_client):

@@ -74,6 +74,7 @@ deleted = next(films.history("ran")).kind == "deleted"  # wrong
 async def main() -> int:
     films = await (await psdb.aio.memory()).create("films", model=Film)
     films.count()  # wrong
+    await films.create_index("year")
     await films.find(lambda f: f.yaer).to_list()  # wrong
     async with await films.watch() as feed:
         feed.next(1)  # wrong

@@ -74,14 +74,17 @@ def value(
 
 
 def selection(
-    fields: Lambda[Any] | Sequence[str], model: Argument, taken: Container[str] | None
+    fields: Lambda[Any] | Sequence[str],
+    model: Argument,
+    taken: Container[str] | None,
+    purpose: Purpose,
 ) -> tuple[Text, Argument]:
     """As `value`. For a list of paths the result is a dict with these paths as keys."""
     if not isinstance(fields, list | tuple):
-        return value(cast("Lambda[Any]", fields), model, taken)
+        return value(cast("Lambda[Any]", fields), model, taken, purpose)
     if not fields or not all(isinstance(it, str) and not is_lambda(it) for it in fields):
         raise InvalidQuery("select takes one lambda, or the paths of one or more fields")
-    return read_path(tuple(fields), True, model, taken or (), "value")
+    return read_path(tuple(fields), True, model, taken or (), purpose)
 
 
 def is_lambda(key: str) -> bool:
@@ -178,7 +181,7 @@ def query(
         descending,
         skip,
         limit,
-        None if select is None else selection(select, model, taken)[0],
+        None if select is None else selection(select, model, taken, "result")[0],
         strict,
         parameters,
     )

@@ -19,7 +19,7 @@ from ._arguments import (
 )
 from ._errors import InvalidQuery
 from ._files import ExportFormat, exported
-from ._lambdas import Argument, Purpose, as_stored, item_in, with_field
+from ._lambdas import Argument, Purpose, item_in, second_name, with_field
 from ._models import reader
 from ._reports import Plan
 from ._results import Results
@@ -62,7 +62,7 @@ class Pipeline(Generic[T]):
     def select(self, result: Lambda[T], *more: str) -> Pipeline[Any]:
         """Replaces each result with a value, or with a dict of several fields."""
         fields: Any = (result, *more) if more else result
-        text, known = selection(fields, self._model, self._parameters)
+        text, known = selection(fields, self._model, self._parameters, "value")
         return self._then(known, "select", text)
 
     def set(self, **fields: Lambda[T]) -> Pipeline[Document]:
@@ -70,20 +70,15 @@ class Pipeline(Generic[T]):
         longer: Pipeline[Any] = self
         for name, field in fields.items():
             text, known = value(field, longer._model, self._parameters)
-            copy = as_stored(longer._model, name)
-            longer = longer._then(with_field(longer._model, name, known), "set", name, text)
-            if copy:
-                # The model reads its alias, and programs of release 0.1.2 read the name.
-                stored, read, known = copy
-                known = with_field(longer._model, stored, known)
-                longer = longer._then(known, "set", stored, (read, None))
+            longer = longer._adding(name, known, "set", name, text)
         return longer
 
     def unnest(self, items: Lambda[T], name: str | None = None) -> Pipeline[Any]:
         """Returns each element of a list: by itself, or in the field `name` of its result."""
         text, known = value(items, self._model, self._parameters)
-        known = item_in(known) if name is None else with_field(self._model, name, item_in(known))
-        return self._then(known, "unnest", text, name)
+        if name is None:
+            return self._then(item_in(known), "unnest", text, name)
+        return self._adding(name, item_in(known), "unnest", text, name)
 
     def join(
         self,
@@ -188,6 +183,15 @@ class Pipeline(Generic[T]):
             else (self._value(key, "order"), False)
             for key in keys
         ]
+
+    def _adding(self, name: str, known: Argument, *step: object) -> Pipeline[Any]:
+        """Appends a step that adds a field."""
+        longer = self._then(with_field(self._model, name, known), *step)
+        if not (copy := second_name(self._model, name)):
+            return longer
+        # The model reads its alias, and programs of release 0.1.2 read the name.
+        other, read, known = copy
+        return longer._then(with_field(longer._model, other, known), "set", other, (read, None))
 
     def _keeping(self, *step: object) -> Pipeline[T]:
         return self._then(self._model, *step)

@@ -32,9 +32,9 @@ from .writer import PathWriter, Purpose, argument_shape
 __all__ = [
     "Argument",
     "Purpose",
-    "as_stored",
     "item_in",
     "read_path",
+    "second_name",
     "translate",
     "translate_step",
     "with_field",
@@ -112,18 +112,22 @@ def with_field(row: Argument, name: str, value: Argument) -> Argument:
     return Shape(Row, (shape.parts[0], *added.values()), names=tuple(added))
 
 
-def as_stored(row: Argument, name: str) -> tuple[str, str, Argument] | None:
-    """The alias of a result's field, a lambda that reads it with stored names, and its shape.
+def second_name(row: Argument, name: str) -> tuple[str, str, Argument] | None:
+    """Where `set` copies a field of a result, a lambda that reads it, and its shape.
 
+    That is its alias, with stored names inside, or the Python name that an earlier `set` has added.
     Returns `None` if its model would read it as it is.
     """
-    model = model_of(argument_shape(row))
+    shape = argument_shape(row)
+    model = model_of(shape)
     inside = layout(model)
     if not inside or not alias_table(model):
         return None
     stored, annotation = inside.field(name, warns=False)
+    added = (it for it in shape.names if it != name and inside.field(it, warns=False)[0] == name)
+    other = next(added, stored)
     if not layout(annotation):
-        return None if stored == name else (stored, f"lambda d: d[{name!r}]", None)
+        return None if other == name else (other, f"lambda d: d[{name!r}]", None)
     renamed = renaming(f"{{{name!r}: d[{name!r}]}}", repr(alias_table(model)))
     return stored, f"lambda d: {renamed}[{stored!r}]", of_annotation(annotation)
 

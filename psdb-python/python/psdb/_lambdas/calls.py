@@ -175,7 +175,8 @@ def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, 
         return Term(call(f"{owner.text}.{name}", given, named), _iterator(item))
     if name in ("index", "count") and shape.kind in (list, tuple, Unknown) and given:
         check_comparable(as_term(given[0]).shape, item_of(shape))
-        owner = beside(owner, Shape(list, (as_term(given[0]).shape,)))
+        wanted = beside(as_term(given[0]), item_of(shape))
+        owner, given = beside(owner, Shape(list, (wanted.shape,))), [wanted, *given[1:]]
         return Term(call(f"{stored(owner).text}.{name}", given, named, stored), Shape(int))
     if name in (*_SET_METHODS, *_SET_TESTS):
         others = [_as_set(as_term(it)) if isinstance(it, Term) else it for it in given]

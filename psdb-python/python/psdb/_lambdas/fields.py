@@ -10,7 +10,7 @@ import math
 from typing import Any
 
 from .._models import NO_DEFAULT, Field, fields, is_model
-from .._names import stored_names
+from .._names import layout, stored_names
 from .._native import path_texts
 from .._values import OWN_FIELDS, OWN_TIMES
 from . import shapes
@@ -40,8 +40,9 @@ class FieldReader:
 
     def path(self, names: list[str], has_defaults: bool) -> Term:
         """Returns the value at a path in the document."""
-        term = self._document
-        for name in names:
+        term, field = self._document, None
+        for given in names:
+            name = added_name(term.shape, given)
             field = field_of(term.shape, name)
             key = field.stored_name if field else name
             is_own = term is self._document and key in OWN_FIELDS
@@ -53,9 +54,9 @@ class FieldReader:
             else:
                 parent = term.text if term is self._document else f"({term.text} or {{}})"
                 text = f"{parent}.get({key!r})"
-            self.has_defaults = bool(field and not field.is_required)
             shape = self._shape_of(field, is_own) if field else added_field(term.shape, name)
             term = Term(text, (shape or UNKNOWN)._replace(may_be_none=True))
+        self.has_defaults |= bool(field and not field.is_required)
         return term
 
     def _parameter(self, name: str, slot: int | None, encode: Encode | None) -> str:
@@ -96,6 +97,13 @@ class FieldReader:
 def added_field(shape: Shape, name: object) -> Shape | None:
     """The shape of a field that a step has added."""
     return shape.parts[1 + shape.names.index(str(name))] if name in shape.names else None
+
+
+def added_name(shape: Shape, name: str) -> str:
+    """The alias of a field that a step has added under both its names. That has stored names."""
+    inside = layout(model_of(shape)) if name in shape.names else None
+    stored = inside.field(name, warns=False)[0] if inside else name
+    return stored if stored in shape.names else name
 
 
 def model_of(shape: Shape) -> Any:

@@ -33,7 +33,8 @@ class Shape(NamedTuple):
     is_stored: bool = True
     may_be_none: bool = False
     #: For a time its zone: naive, utc, fixed, named or mixed. For `Named` its text. For a named
-    #: tuple its fields. "defaults" for a dict that has a value for every key.
+    #: tuple its fields. "defaults" for a dict that has a value for every key. "times" for outside
+    #: values of several types, of which some are times.
     detail: str = ""
     #: Whether it may be the text of a time in any spelling, as a document has it.
     is_spelled: bool = False
@@ -300,7 +301,8 @@ def has_spelled(shape: Shape) -> bool:
 def has_times(shape: Shape) -> bool:
     """Whether a value is, or contains, a time that has hours."""
     inside = shape.parts if shape.kind in (*COLLECTIONS, dict) else ()
-    return shape.kind in (Real.TIME, Moment) or any(map(has_times, inside))
+    is_time = shape.kind in (Real.TIME, Moment) or shape.detail == "times"
+    return is_time or any(map(has_times, inside))
 
 
 def as_indexed(shape: Shape) -> Shape:
@@ -369,7 +371,23 @@ def _of_items(values: Iterable[object]) -> Shape:
     classes = frozenset(map(type, values))
     if classes <= SCALARS:
         return _of_scalars(classes)
-    return join(set(map(_of_item, values)))
+    each = set(map(_of_item, values))
+    shape = join(each)
+    # Beside texts of times, a field has to keep its spelling.
+    is_lost = any(map(has_times, each)) and not has_times(shape)
+    return _with_times(shape) if is_lost and not any(map(_has_text_of_time, values)) else shape
+
+
+def _with_times(shape: Shape) -> Shape:
+    if shape.kind is Unknown:
+        return shape._replace(detail="times")
+    return shape._replace(parts=tuple(map(_with_times, shape.parts)))
+
+
+def _has_text_of_time(value: object) -> bool:
+    if isinstance(value, list | tuple | Set):
+        return any(map(_has_text_of_time, value))
+    return isinstance(value, str) and len(value) > 10 and value[:4].isdigit()
 
 
 @functools.cache

@@ -262,7 +262,7 @@ def _beside(shape: Shape, other: Shape) -> Shape:
     if shape.kind is Unknown and other.kind in (list, tuple):
         return Shape(list, (_beside(UNKNOWN, item_of(other)),), may_be_none=True)
     if shape.kind is Unknown:
-        return shape._replace(is_spelled=other.kind in MOMENTS)
+        return shape._replace(is_spelled=other.kind in MOMENTS or other.detail == "times")
     if shape.kind not in COLLECTIONS or other.kind not in COLLECTIONS:
         return shape
     is_row = len(shape.parts) == len(other.parts)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import ast
 import contextlib
 import re
-from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
 from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
@@ -23,7 +23,7 @@ from .._values import OWN_FIELDS, Real
 from . import calls, patches, shapes
 from .calls import Argument, Function, Spread, iterated
 from .comparisons import check_comparable, compare
-from .fields import FieldReader, added_field, field_of, key_of_path, model_of
+from .fields import FieldReader, added_field, added_name, field_of, key_of_path, model_of
 from .outside import Comprehension, Outside, Split, label
 from .refusal import Refusal, foreign_call
 from .shapes import (
@@ -45,6 +45,7 @@ from .shapes import (
     Row,
     Shape,
     Unknown,
+    as_indexed,
     as_row,
     is_coded,
     is_decimal,
@@ -69,11 +70,12 @@ from .terms import (
     unified,
 )
 
-#: What becomes of the result: it is used as it is, only its truth counts, it sets fields, results
-#: are sorted by it, or an index has it. In "index order" a path has no default, as in an index.
-#: An index compares the texts of times, and so does a "condition by text", as in release 0.1.2.
+#: What becomes of the result: it is used as it is, it goes to the caller with times as they are
+#: spelled, only its truth counts, it sets fields, results are sorted by it, or an index has it. In
+#: "index order" a path has no default, as in an index. An index compares the texts of times, and so
+#: does a "condition by text", as in release 0.1.2.
 Purpose = Literal[
-    "value", "condition", "condition by text", "patch", "order", "index order", "index"
+    "value", "result", "condition", "condition by text", "patch", "order", "index order", "index"
 ]
 
 _SYMBOLS: dict[type, str] = {
@@ -104,13 +106,18 @@ class Writer(FieldReader):
         #: Whether Python reaches the current expression for some documents only.
         self._is_conditional = False
         self._required = set(_required(function.body))
+        #: The expressions whose values go to the caller, and those that are iterators.
+        self._results: set[ast.expr] = set()
+        self._iterators: set[ast.expr] = set()
 
     def document_lambda(self, model: type | Shape | None, purpose: Purpose) -> tuple[str, Shape]:
         """Returns the draft of the whole lambda, and what a further step knows of its result."""
         self._document = self._declare(self._function.variables[0], argument_shape(model))
         self._is_for_index = purpose in ("index", "condition by text")
         head, node = f"lambda {self._document.text}", self._function.body
-        if purpose.startswith("condition"):
+        if purpose == "result":
+            self._results = set(_passed_on(node))
+        if purpose in ("condition", "condition by text"):
             return f"{head}: {self._condition(node).text}", UNKNOWN
         if purpose != "patch" or not isinstance(model, type) or not is_model(model):
             return _finished(head, self._term(node, is_owner=True), purpose)
@@ -127,6 +134,10 @@ class Writer(FieldReader):
             term = self._translate(node)
             if self._is_for_index:
                 term = term._replace(is_plain_text=True)
+            if node in self._results:
+                term = _as_spelled(term)
+            if term.shape.kind is Iterator:
+                self._iterators.add(node)
             if term.shape.kind is re.Pattern and not may_be_pattern:
                 raise Refusal("a pattern is not a value; call its search, match or fullmatch")
             if term.shape.kind in (Row, Either) and not is_owner:
@@ -294,7 +305,7 @@ class Writer(FieldReader):
         names = helper.translation.split.variables
         if len(names) != len(given) or names[len(node.args) :] != [it.arg for it in node.keywords]:
             raise _Placed(f"{label(node)}: a function that is passed on takes one argument")
-        if any(isinstance(it, Term) and it.shape.kind is Iterator for it in given):
+        if any(self._iterators.intersection(_passed_on(it)) for it in arguments):
             raise Refusal("a function could use an iterator only once; pass it a list")
         body = self._inside(helper, given, translate, node in self._required)
 
@@ -357,6 +368,7 @@ class Writer(FieldReader):
     def _attribute(self, owner: Term, name: str) -> Term:
         text, shape = owner.text, owner.shape
         kind: Any = shape.kind
+        name = added_name(shape, name)
         is_unknown = kind is Either and self._is_for_index
         if not is_unknown and (field := field_of(shape, name, by_attribute=True)):
             return self._field(owner, name, field)
@@ -694,6 +706,34 @@ def _required(node: ast.expr) -> Iterator[ast.expr]:
         yield node
 
 
+def _passed_on(node: ast.expr) -> Iterator[ast.expr]:
+    """An expression, and those inside it whose value can be a part of its own."""
+    parts: Sequence[ast.expr] = ()
+    match node:
+        case ast.IfExp():
+            parts = (node.body, node.orelse)
+        case ast.BoolOp() | ast.Dict():
+            parts = node.values
+        case ast.List() | ast.Tuple():
+            parts = node.elts
+        case ast.ListComp():
+            parts = (node.elt,)
+        case ast.DictComp() | ast.Subscript(ast.List() | ast.Tuple() | ast.Dict()):
+            parts = (node.value,)
+        case ast.Call(func=ast.Attribute(attr="get")):
+            parts = node.args[1:]
+        case ast.Call():
+            parts = [it.value for it in node.keywords if it.arg == "default"]
+    yield node
+    for part in parts:
+        yield from _passed_on(part)
+
+
+def _as_spelled(term: Term) -> Term:
+    """A value whose times keep the spelling that the document has."""
+    return term._replace(shape=as_indexed(term.shape))
+
+
 def argument_shape(model: type | Shape | None) -> Shape:
     """The shape of what a lambda gets: an instance of a model, or the result of a step."""
     if isinstance(model, Shape):
@@ -710,6 +750,8 @@ class PathWriter(FieldReader):
         """As `Writer.document_lambda`."""
         self._document = Term("d", shape)
         terms = [self.path(names, has_defaults=purpose != "index order") for names in paths]
+        if purpose == "result":
+            terms = list(map(_as_spelled, terms))
         if not is_dict:
             return _finished("lambda d", terms[0], purpose)
         pairs = zip(map(key_of_path, paths), map(returned, terms), strict=True)
@@ -719,7 +761,8 @@ class PathWriter(FieldReader):
 def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
     """The draft of a lambda with this body, and what a further step knows of its result."""
     result = as_row(body.shape)
-    if body.shape.is_spelled and body.shape.kind is Real.TIME and purpose.endswith("order"):
+    is_order = purpose in ("order", "index order")
+    if body.shape.is_spelled and body.shape.kind is Real.TIME and is_order:
         body = live(body, keeps_none=True)  # An index on the field serves this form.
     # A time or a set that is the whole result is a key or a condition, and is not stored.
     elif body.shape.is_spelled or body.shape.kind not in (*MOMENTS, set):
