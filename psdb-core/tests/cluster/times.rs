@@ -207,6 +207,14 @@ async fn a_time_of_one_step_is_a_time_for_the_next() {
     };
     assert_eq!(early("2024-03-10T02:00+01:00").await.expect("runs"), r#"[{"n": 12}]"#);
     assert_eq!(early("2025-01-01T00:00").await.expect("runs"), r#"[{"n": 120}]"#);
+    for body in [
+        "max(d.t, '2001-01-01T00:00') == d.t and (d.t, 1) > ('2001-01-01T00:00', 1)",
+        "len({d.t, None} - {d.at}) == 1 and d.t in {d.at, 1} and {d.t: 1} == {d.at: 1}",
+        "min(d.t, '2024-03-10T13:59+14:00').endswith('13:59+14:00')",
+    ] {
+        let counted = timed().filter(format!("lambda d: {body}")).group(Summary::all().count("n"));
+        assert_eq!(results(counted).await.expect("runs"), r#"[{"n": 120}]"#, "{body}");
+    }
     let span = timed().group(Summary::all().min("first", t).max("last", t)).select(in_minutes);
     assert_eq!(results(span).await.expect("runs"), "[570.0]");
 }

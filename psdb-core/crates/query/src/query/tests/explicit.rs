@@ -50,6 +50,8 @@ fn a_text_beside_a_time_is_read_as_one() {
         "d.none == (NOON if d.zero else None) and (d.none and NOON) in d.times",
         "d.none in [NOON] + [None] and d.none == {'k': NOON}.get('x')",
         "(d.csv, 1) in {(NOON, 0), (NOON, 1)} and {d.csv: 1} == {NOON: 1} != {d.east: 1}",
+        "set(d.times) - {None, NOON} == {7} and not set(d.times).isdisjoint([NOON, 'x'])",
+        "{(t, 1) for t in d.times} & {(NOON, 1), (NOON, 2)} == {(NOON, 1)} and NOON in set(d.times)",
         "d.times.count(NOON) == 1 and [d.east, d.csv].index(NOON) == 1",
         "{d.csv} == {NOON} and len({d.csv, d.east} & {NOON}) == 1 and {NOON}.issubset([d.csv])",
         "max(map(datetime.fromisoformat, [d.csv, d.east])) == d.csv",

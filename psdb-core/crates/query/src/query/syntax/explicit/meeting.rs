@@ -1,34 +1,25 @@
 //! Rewrites the places where a text meets a time.
 //!
 //! Where the lambda shows which side is the text, that side is read, in a form that the planner
-//! knows. Elsewhere, as inside tuples or behind `x or now`, [`BESIDE`] decides while it runs.
+//! knows. Elsewhere, as inside tuples or behind `x or now`, [`reader`] decides while it runs.
 
 use std::sync::LazyLock;
 
 use super::Writer;
-use crate::query::syntax::ast::{Argument, Comparator, Kind, Literal, Made, Node};
+use crate::query::syntax::ast::{Argument, Comparator, Kind, Literal, Node};
 use crate::query::syntax::known::{Form, Known};
 use crate::query::syntax::parser;
-use crate::types::Value;
 
-/// Takes itself, `x` and `y`. Returns `x` with a time for each text where `y` has a time.
-const BESIDE: &str = "lambda f, x, y: (x if not x[:4].isdigit() \
-    else datetime.fromisoformat(x) if isinstance(y, datetime) and len(x) >= 10 \
-    else datetime.date.fromisoformat(x) if isinstance(y, datetime.date) and len(x) == 10 \
-    else x) if isinstance(x, str) \
-    else (list if isinstance(x, list) else tuple)([f(f, a, b) for a, b in zip(x, [*y, *x])]) \
-    if isinstance(x, (list, tuple)) and isinstance(y, (list, tuple)) \
-    else {key: f(f, v, y.get(key)) for k, v in x.items() \
-    for key in ([k] if k in y else [*(b for b in y if f(f, k, b) == b), k][:1])} \
-    if isinstance(x, dict) and isinstance(y, dict) \
-    else {[*(b for b in sorted(y) if f(f, a, b) == b), a][0] for a in sorted(x)} \
-    if isinstance(x, set) and isinstance(y, set) else x";
+/// The text `x`, as a time if `y` is one.
+const BESIDE_TIME: &str = "datetime.fromisoformat(x) if isinstance(y, datetime) and len(x) >= 10 \
+    else datetime.date.fromisoformat(x) if isinstance(y, datetime.date) and len(x) == 10 else x";
+/// The text `x`, as a time if both are texts of times that Python can order.
+const BESIDE_TEXT: &str = "datetime.fromisoformat(x) \
+    if isinstance(y, str) and y[:4].isdigit() and len(x) > 10 < len(y) and \
+    (datetime.fromisoformat(x).tzinfo is None) == (datetime.fromisoformat(y).tzinfo is None) else x";
 
-/// The container `y`, with `x` in place of each key or element that is the same time.
-const WITH_KEY: &str = "y if isinstance(y, str) \
-    else {x if k != x and f(f, x, k) == f(f, k, x) else k: v for k, v in y.items()} \
-    if isinstance(y, dict) else [x if k != x and f(f, x, k) == f(f, k, x) else k \
-    for k in (sorted(y) if isinstance(y, set) else y)]";
+/// `k`, or `x` if that is the same time.
+const KEY: &str = "x if k != x and f(f, x, k) == f(f, k, x) else k";
 
 /// The methods that look for their first argument.
 const SEARCHES: [&str; 3] = ["get", "count", "index"];
@@ -39,11 +30,31 @@ const OF_SETS: [&str; 6] =
 /// An expression, and what is known of it.
 type Operand<'a> = (&'a mut Node, &'a Known);
 
-/// Whether this is a call with [`BESIDE`].
+/// A lambda that takes itself, `x` and `y`. It returns `x` with `rule` applied to each text inside,
+/// beside what `y` has in its place.
+fn reader(rule: &str) -> String {
+    let same = "k if k in y else [*({b for b in y if f(f, k, b) == f(f, b, k)} or {k})][0]";
+    format!(
+        "lambda f, x, y: (({rule}) if x[:4].isdigit() else x) if isinstance(x, str) \
+         else (list if isinstance(x, list) else tuple)([f(f, a, b) for a, b in zip(x, [*y, *x])]) \
+         if isinstance(x, (list, tuple)) and isinstance(y, (list, tuple)) \
+         else {{f(f, k, o): f(f, v, y.get(o)) for k, v in x.items() for o in [{same}]}} \
+         if isinstance(x, dict) and isinstance(y, dict) \
+         else {{f(f, k, {same}) for k in x}} if isinstance(x, set) and isinstance(y, set) else x"
+    )
+}
+
+/// Whether this is a call with the [`reader`] of texts beside times.
 pub(super) fn is_written(node: &Node) -> bool {
-    static PARSED: LazyLock<Node> =
-        LazyLock::new(|| parser::parse(&format!("lambda X: {BESIDE}")).expect("a template").1);
+    static PARSED: LazyLock<Node> = LazyLock::new(|| {
+        parser::parse(&format!("lambda X: {}", reader(BESIDE_TIME))).expect("a template").1
+    });
     matches!(&node.kind, Kind::Call(_, given) if given.len() == 3 && given[0].value == *PARSED)
+}
+
+/// Whether these have only texts, of which some are computed times.
+fn are_texts<'k>(values: impl IntoIterator<Item = &'k Known>) -> bool {
+    Known::made_of(values) != Known::Mixed
 }
 
 impl Writer<'_> {
@@ -72,7 +83,7 @@ impl Writer<'_> {
                 let mut element = Node::new(Kind::Name(own.clone()), node.column);
                 self.read_computed(&mut element, item);
                 let template = match known {
-                    Known::Set(_) => format!("{{Y for {own} in sorted(X)}}"),
+                    Known::Set(_) => format!("{{Y for {own} in X}}"),
                     _ => format!("X and type(X)([Y for {own} in X])"),
                 };
                 self.write(node, &template, Some(&element));
@@ -91,14 +102,13 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns a call that computes `body` of `x` and `y`, with [`BESIDE`] as `f`.
+    /// Returns a call that computes `body` of `x` and `y`, with a [`reader`] as `f`.
     fn while_running(&mut self, (x, a): Operand<'_>, body: &str, (y, b): Operand<'_>) -> Node {
-        let (mut x, mut y) = (x.clone(), y.clone());
-        self.read_computed(&mut x, a);
-        self.read_computed(&mut y, b);
-        self.copied += BESIDE.len();
-        self.write(&mut x, &format!("(lambda f, x, y: {body})({BESIDE}, X, Y)"), Some(&y));
-        x
+        let reader = reader(if are_texts([a, b]) { BESIDE_TEXT } else { BESIDE_TIME });
+        self.copied += reader.len();
+        let mut call = x.clone();
+        self.write(&mut call, &format!("(lambda f, x, y: {body})({reader}, X, Y)"), Some(y));
+        call
     }
 
     /// Returns `operation`, whose two `{}` are the operands with their texts read.
@@ -119,8 +129,11 @@ impl Writer<'_> {
         (container, b): (&mut Node, &mut Known),
     ) {
         if !is_written(container) && a.meets(&b.clone().item(), self.guesses) {
-            self.read_computed(key, a);
-            *container = self.while_running((key, &Known::Mixed), WITH_KEY, (container, b));
+            let with_key = format!(
+                "y if isinstance(y, str) else {{{KEY}: v for k, v in y.items()}} if isinstance(y, dict) \
+                 else {{{KEY} for k in y}} if isinstance(y, set) else [{KEY} for k in y]"
+            );
+            *container = self.while_running((key, a), &with_key, (container, b));
             *b = Known::Mixed;
         }
     }
@@ -158,20 +171,29 @@ impl Writer<'_> {
         if arguments.iter().any(|it| it.name.as_deref() == Some("key")) {
             return;
         }
-        if arguments.iter().filter(|it| it.name.is_none()).count() > 1 {
+        let values: Vec<_> = arguments.iter().filter(|it| it.name.is_none()).collect();
+        let (mut key, own) = (Node::new(Kind::Name(self.own.clone()), 0), self.own.clone());
+        if values.len() > 1 && !are_texts(&*given) {
             let nodes = arguments.iter_mut().map(|it| &mut it.value);
-            self.same_form(nodes.zip(given).collect());
-        } else if let Some(item) = given.first().map(|it| it.clone().item())
+            return self.same_form(nodes.zip(given).collect());
+        } else if values.len() > 1 && Known::common_form(given.iter()).is_some() {
+            key.kind = Kind::List(values.iter().map(|it| it.value.clone()).collect());
+            let (test, read) = (Form::Time.test(&own), Form::Time.reading(&own));
+            let kinds = format!(
+                "{{{test} and len({own}) > 10 and 1 + ({read}.tzinfo is None) for {own} in X}}"
+            );
+            let template = format!("(lambda {own}: {read}) if {kinds} in ({{1}}, {{2}}) else None");
+            self.write(&mut key, &template, None);
+        } else if let ([_], Some(item)) = (&values[..], given.first().map(|it| it.clone().item()))
             && item.has_computed_text()
         {
-            let own = self.own.clone();
-            let mut key = Node::new(Kind::Name(own.clone()), 0);
             self.read_computed(&mut key, &item);
-            let mut value = Node::of_value(&Value::Null);
-            self.write(&mut value, &format!("lambda {own}: Y"), Some(&key));
-            arguments.push(Argument { name: Some("key".into()), value });
-            given.push(Known::Other);
+            self.write(&mut key, &format!("lambda {own}: X"), None);
+        } else {
+            return;
         }
+        arguments.push(Argument { name: Some("key".into()), value: key });
+        given.push(Known::Other);
     }
 
     /// Reads as times the texts among values that meet a time.
@@ -216,17 +238,8 @@ impl Writer<'_> {
             if at > 0 {
                 self.copied += super::printer::print_expression(&test).len();
             }
-            if is_membership(comparator) && meetings[at] {
-                as_list(&mut right);
-            }
             match comparator {
                 _ if !meetings[at] => self.write(&mut test, &plain, Some(&right)),
-                it if is_order(it)
-                    && Known::common_form([a, b].into_iter()).is_some()
-                    && !has_live_time =>
-                {
-                    self.write(&mut test, &order_of_texts(it), Some(&right));
-                }
                 it if !is_order(it) && self.equality((&mut test, a), it, (&right, b)) => {}
                 it if is_membership(it) => {
                     self.search((&mut test, a), (&mut right, &mut b.clone()));
@@ -277,67 +290,29 @@ impl Writer<'_> {
         let [x, y] = [a, &item].map(|known| known.form_to_read(common));
         // A null would not pass the test of a text, and has to equal a null.
         let are_times = match &right.kind {
-            Kind::List(items) | Kind::Tuple(items) => items.iter().all(|it| self.is_never_null(it)),
+            Kind::List(items) | Kind::Tuple(items) | Kind::Set(items) => {
+                items.iter().all(|it| self.is_never_null(it))
+            }
             _ => self.is_never_null(right),
         };
-        match (x, y) {
-            (Some(_), Some(_)) => {}
-            (Some(_), None) if are_times => {}
-            (None, Some(_)) if self.is_never_null(left) => {}
-            _ => return false,
-        }
-
         let own = self.own.clone();
-        let other = if is_membership && y.is_some() { own.as_str() } else { "Y" };
-        let mut tests: Vec<_> = [(x, "X"), (y, other)]
-            .iter()
-            .filter_map(|(form, name)| form.map(|it| it.test(name)))
-            .collect();
-        let read = |form: Option<Form>, name: &str| {
-            form.map_or(name.to_owned(), |it| format!("({})", it.reading(name)))
+        let mut template = match (x, y) {
+            (Some(form), None) if are_times => {
+                let symbol = if is_membership { "in" } else { "==" };
+                format!("{} and ({}) {symbol} Y", form.test("X"), form.reading("X"))
+            }
+            _ if !self.is_never_null(left) || matches!(b, Known::Set(_)) => return false,
+            (None, Some(form)) if is_membership => {
+                format!("any({} and X == ({}) for {own} in Y)", form.test(&own), form.reading(&own))
+            }
+            (None, Some(form)) => format!("{} and X == ({})", form.test("Y"), form.reading("Y")),
+            _ => return false,
         };
-        let symbol = if is_membership && y.is_none() { "in" } else { "==" };
-        tests.push(format!("{} {symbol} {}", read(x, "X"), read(y, other)));
-        let mut template = tests.join(" and ");
-        if x.is_some() && y.is_some() {
-            // Two nulls are equal, and so are two texts that are no times.
-            template = format!("X == {other} or {template}");
-        }
-        if other == own {
-            let items = if matches!(b, Known::Set(_)) {
-                "(sorted(Y) if type(Y) is set else Y)"
-            } else {
-                "Y"
-            };
-            template = format!("any({template} for {own} in {items})");
-        }
         if matches!(comparator, Comparator::NotEqual | Comparator::NotIn) {
             template = format!("not ({template})");
         }
         self.write(left, &template, Some(right));
         true
-    }
-}
-
-/// The template that orders the text of a computed time and another text: as times if Python could,
-/// and otherwise as texts.
-fn order_of_texts(comparator: Comparator) -> String {
-    let [x, y] = ["X", "Y"].map(|name| Form::Time.reading(name));
-    let [is_x, is_y] =
-        ["X", "Y"].map(|name| format!("{} and len({name}) > 10", Form::Time.test(name)));
-    let fit = format!("{is_x} and {is_y} and ({x}.tzinfo is None) == ({y}.tzinfo is None)");
-    format!("{x} {0} {y} if {fit} else X {0} Y", comparator.symbol())
-}
-
-/// Turns a set that is made here into a list, which has an order.
-fn as_list(node: &mut Node) {
-    match &mut node.kind {
-        Kind::Set(items) => node.kind = Kind::List(std::mem::take(items)),
-        Kind::Comprehension(parts) if parts.made == Made::Set => parts.made = Made::List,
-        Kind::Call(function, _) if function.kind == Kind::Name("set".into()) => {
-            function.kind = Kind::Name("list".into());
-        }
-        _ => {}
     }
 }
 

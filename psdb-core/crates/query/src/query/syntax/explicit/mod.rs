@@ -23,7 +23,7 @@ use crate::query::eval::object::{Method, Type};
 use crate::types::{Error, Result, Value};
 
 /// The built-in names in what is written.
-const USED_NAMES: [&str; 13] = [
+const USED_NAMES: [&str; 12] = [
     "datetime",
     "date",
     "type",
@@ -35,7 +35,6 @@ const USED_NAMES: [&str; 13] = [
     "dict",
     "len",
     "any",
-    "sorted",
     "zip",
 ];
 /// The methods of `dict`, which are also plausible names of fields.
