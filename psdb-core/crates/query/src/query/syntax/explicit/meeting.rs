@@ -13,10 +13,8 @@ use crate::query::syntax::parser;
 /// The text `x`, as a time if `y` is one.
 const BESIDE_TIME: &str = "datetime.fromisoformat(x) if isinstance(y, datetime) and len(x) >= 10 \
     else datetime.date.fromisoformat(x) if isinstance(y, datetime.date) and len(x) == 10 else x";
-/// The text `x`, as a time if both are texts of times that Python can order.
-const BESIDE_TEXT: &str = "datetime.fromisoformat(x) \
-    if isinstance(y, str) and y[:4].isdigit() and len(x) > 10 < len(y) and \
-    (datetime.fromisoformat(x).tzinfo is None) == (datetime.fromisoformat(y).tzinfo is None) else x";
+/// The text of a time with hours.
+const WITH_HOURS: &str = r"[0-9]{4}[-W0-9]{4,6}.[0-9]{2}[0-9:.,]*(Z|[-+][0-9:.]+)?";
 
 /// `k`, or `x` if that is the same time.
 const KEY: &str = "x if k != x and f(f, x, k) == f(f, k, x) else k";
@@ -30,10 +28,20 @@ const OF_SETS: [&str; 6] =
 /// An expression, and what is known of it.
 type Operand<'a> = (&'a mut Node, &'a Known);
 
+/// The condition that a collection has only texts of times, which Python can order.
+fn are_ordered(texts: &str, own: &str) -> String {
+    let kind = format!(
+        "type({own}) is str and bool(re.fullmatch('{WITH_HOURS}', {own})) \
+         and 1 + ({}.tzinfo is None)",
+        Form::Time.reading(own)
+    );
+    format!("{{{kind} for {own} in {texts}}} in ({{1}}, {{2}})")
+}
+
 /// A lambda that takes itself, `x` and `y`. It returns `x` with `rule` applied to each text inside,
 /// beside what `y` has in its place.
 fn reader(rule: &str) -> String {
-    let same = "k if k in y else [*({b for b in y if f(f, k, b) == f(f, b, k)} or {k})][0]";
+    let same = "k if k in y else min({b for b in y if f(f, k, b) == f(f, b, k)} or [k])";
     format!(
         "lambda f, x, y: (({rule}) if x[:4].isdigit() else x) if isinstance(x, str) \
          else (list if isinstance(x, list) else tuple)([f(f, a, b) for a, b in zip(x, [*y, *x])]) \
@@ -104,7 +112,9 @@ impl Writer<'_> {
 
     /// Returns a call that computes `body` of `x` and `y`, with a [`reader`] as `f`.
     fn while_running(&mut self, (x, a): Operand<'_>, body: &str, (y, b): Operand<'_>) -> Node {
-        let reader = reader(if are_texts([a, b]) { BESIDE_TEXT } else { BESIDE_TIME });
+        let beside_text =
+            format!("datetime.fromisoformat(x) if {} else x", are_ordered("(x, y)", "t"));
+        let reader = reader(if are_texts([a, b]) { &beside_text } else { BESIDE_TIME });
         self.copied += reader.len();
         let mut call = x.clone();
         self.write(&mut call, &format!("(lambda f, x, y: {body})({reader}, X, Y)"), Some(y));
@@ -171,27 +181,32 @@ impl Writer<'_> {
         if arguments.iter().any(|it| it.name.as_deref() == Some("key")) {
             return;
         }
-        let values: Vec<_> = arguments.iter().filter(|it| it.name.is_none()).collect();
-        let (mut key, own) = (Node::new(Kind::Name(self.own.clone()), 0), self.own.clone());
-        if values.len() > 1 && !are_texts(&*given) {
-            let nodes = arguments.iter_mut().map(|it| &mut it.value);
-            return self.same_form(nodes.zip(given).collect());
-        } else if values.len() > 1 && Known::common_form(given.iter()).is_some() {
-            key.kind = Kind::List(values.iter().map(|it| it.value.clone()).collect());
-            let (test, read) = (Form::Time.test(&own), Form::Time.reading(&own));
-            let kinds = format!(
-                "{{{test} and len({own}) > 10 and 1 + ({read}.tzinfo is None) for {own} in X}}"
-            );
-            let template = format!("(lambda {own}: {read}) if {kinds} in ({{1}}, {{2}}) else None");
-            self.write(&mut key, &template, None);
-        } else if let ([_], Some(item)) = (&values[..], given.first().map(|it| it.clone().item()))
-            && item.has_computed_text()
-        {
-            self.read_computed(&mut key, &item);
-            self.write(&mut key, &format!("lambda {own}: X"), None);
-        } else {
+        let values = arguments.iter().filter(|it| it.name.is_none());
+        let values: Vec<_> = values.map(|it| it.value.clone()).collect();
+        let (mut key, item) = match (&values[..], given.first()) {
+            ([items], Some(known)) => (items.clone(), known.clone().item()),
+            _ if !are_texts(&*given) => {
+                let nodes = arguments.iter_mut().map(|it| &mut it.value);
+                return self.same_form(nodes.zip(given).collect());
+            }
+            _ => {
+                let item = Known::common_form(given.iter()).map(Known::Text);
+                let item = item.unwrap_or_else(|| Known::Items(given.clone()).item());
+                (Node::new(Kind::List(values), 0), item)
+            }
+        };
+        if !item.has_computed_text() {
             return;
         }
+
+        let own = self.own.clone();
+        let mut read = Node::new(Kind::Name(own.clone()), 0);
+        self.read_computed(&mut read, &item);
+        let template = match item {
+            Known::Text(_) => format!("(lambda {own}: Y) if {} else None", are_ordered("X", &own)),
+            _ => format!("lambda {own}: Y"),
+        };
+        self.write(&mut key, &template, Some(&read));
         arguments.push(Argument { name: Some("key".into()), value: key });
         given.push(Known::Other);
     }

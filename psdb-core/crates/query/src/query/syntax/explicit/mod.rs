@@ -23,7 +23,7 @@ use crate::query::eval::object::{Method, Type};
 use crate::types::{Error, Result, Value};
 
 /// The built-in names in what is written.
-const USED_NAMES: [&str; 12] = [
+const USED_NAMES: [&str; 15] = [
     "datetime",
     "date",
     "type",
@@ -36,6 +36,9 @@ const USED_NAMES: [&str; 12] = [
     "len",
     "any",
     "zip",
+    "min",
+    "bool",
+    "re",
 ];
 /// The methods of `dict`, which are also plausible names of fields.
 const DICT_METHODS: [&str; 4] = ["items", "keys", "values", "get"];
