@@ -211,6 +211,7 @@ async fn a_time_of_one_step_is_a_time_for_the_next() {
         "max(d.t, '2001-01-01T00:00') == d.t and (d.t, 1) > ('2001-01-01T00:00', 1)",
         "d.t > '2001-01-01 (or so)' and max([d.t, d.t[:10]]) == d.t",
         "len({d.t, None} - {d.at}) == 1 and d.t in {d.at, 1} and {d.t: 1} == {d.at: 1}",
+        "sorted({d.t}.union([d.t])) == [d.t] and ''.join({d.t} & {d.at}).startswith('2024')",
         "min(d.t, '2024-03-10T13:59+14:00').endswith('13:59+14:00')",
     ] {
         let counted = timed().filter(format!("lambda d: {body}")).group(Summary::all().count("n"));

@@ -322,6 +322,9 @@ impl Known {
             (owner, "items") => {
                 Known::list(Known::Items(vec![owner.clone().item(), owner.entry()]))
             }
+            (Known::Set(item), _) if PASSING.contains(&method) => {
+                Known::Set(Box::new(given.iter().cloned().map(Known::item).fold(*item, Known::or)))
+            }
             (owner, _) if PASSING.contains(&method) => Known::made_of(given.iter().chain([&owner])),
             _ => Known::Other,
         }

@@ -122,14 +122,27 @@ impl Writer<'_> {
     }
 
     /// Returns `operation`, whose two `{}` are the operands with their texts read.
-    pub(super) fn beside(
+    fn beside(&mut self, left: Operand<'_>, operation: &str, right: Operand<'_>) -> Node {
+        let body = operation.replacen("{}", "f(f, x, y)", 1).replacen("{}", "f(f, y, x)", 1);
+        self.while_running(left, &body, right)
+    }
+
+    /// As [`Writer::beside`], for an operation whose result may have elements of two sets. Texts
+    /// stay texts there. Also returns what is known of the result.
+    pub(super) fn combine(
         &mut self,
         left: Operand<'_>,
         operation: &str,
         right: Operand<'_>,
-    ) -> Node {
-        let body = operation.replacen("{}", "f(f, x, y)", 1).replacen("{}", "f(f, y, x)", 1);
-        self.while_running(left, &body, right)
+    ) -> (Node, Known) {
+        if !are_texts([left.1, right.1]) {
+            return (self.beside(left, operation, right), Known::Mixed);
+        }
+        let respelled = "({min({a for a in x if f(f, a, b) == f(f, b, a)} or [b]) for b in y - x} \
+            | (x & y) if isinstance(x, set) and isinstance(y, set) else y)";
+        let body = operation.replacen("{}", "x", 1).replacen("{}", respelled, 1);
+        let known = left.1.clone().or(right.1.clone());
+        (self.while_running(left, &body, right), known)
     }
 
     /// Makes a container have `key`, if it has the same time in another form.
@@ -140,8 +153,9 @@ impl Writer<'_> {
     ) {
         if !is_written(container) && a.meets(&b.clone().item(), self.guesses) {
             let with_key = format!(
-                "y if isinstance(y, str) else {{{KEY}: v for k, v in y.items()}} if isinstance(y, dict) \
-                 else {{{KEY} for k in y}} if isinstance(y, set) else [{KEY} for k in y]"
+                "y if isinstance(y, str) else {{{KEY}: v for k, v in y.items()}} \
+                 if isinstance(y, dict) else {{{KEY} for k in y}} if isinstance(y, set) \
+                 else [{KEY} for k in y]"
             );
             *container = self.while_running((key, a), &with_key, (container, b));
             *b = Known::Mixed;
@@ -163,9 +177,10 @@ impl Writer<'_> {
             let other = Known::Set(Box::new(first.clone().item()));
             if owner.meets(&other, self.guesses) {
                 self.write(value, "set(X)", None);
-                *node =
-                    self.beside((target, &owner), &format!("{{}}.{method}({{}})"), (value, &other));
-                return Known::Mixed;
+                let operation = format!("{{}}.{method}({{}})");
+                let (written, known) = self.combine((target, &owner), &operation, (value, &other));
+                *node = written;
+                return known;
             }
         }
         match &value.kind {
@@ -184,7 +199,9 @@ impl Writer<'_> {
         let values = arguments.iter().filter(|it| it.name.is_none());
         let values: Vec<_> = values.map(|it| it.value.clone()).collect();
         let (mut key, item) = match (&values[..], given.first()) {
-            ([items], Some(known)) => (items.clone(), known.clone().item()),
+            ([items], Some(known)) if !matches!(items.kind, Kind::Starred(_)) => {
+                (items.clone(), known.clone().item())
+            }
             _ if !are_texts(&*given) => {
                 let nodes = arguments.iter_mut().map(|it| &mut it.value);
                 return self.same_form(nodes.zip(given).collect());
@@ -199,6 +216,10 @@ impl Writer<'_> {
             return;
         }
 
+        // A key cannot order a set, because equal keys would show the order of its elements.
+        if let [Known::Set(_), ..] = given[..] {
+            self.write(&mut arguments[0].value, "sorted(X)", None);
+        }
         let own = self.own.clone();
         let mut read = Node::new(Kind::Name(own.clone()), 0);
         self.read_computed(&mut read, &item);

@@ -10,7 +10,7 @@
 //! The client does this once, before a lambda is sent or stored. What is a time follows from the
 //! text alone ([`Known`]). This file walks the tree, and `meeting` writes the comparisons.
 //!
-//! Invariant: doing it again changes nothing.
+//! Invariant: for a lambda of documents, doing it again changes nothing.
 
 mod meeting;
 
@@ -23,7 +23,7 @@ use crate::query::eval::object::{Method, Type};
 use crate::types::{Error, Result, Value};
 
 /// The built-in names in what is written.
-const USED_NAMES: [&str; 15] = [
+const USED_NAMES: [&str; 16] = [
     "datetime",
     "date",
     "type",
@@ -37,6 +37,7 @@ const USED_NAMES: [&str; 15] = [
     "any",
     "zip",
     "min",
+    "sorted",
     "bool",
     "re",
 ];
@@ -445,9 +446,10 @@ impl Writer<'_> {
 
         let compares = matches!(operator, Binary::Subtract | Binary::BitAnd | Binary::BitXor);
         if compares && a.meets(&b, self.guesses) {
-            *node =
-                self.beside((left, &a), &format!("{{}} {} {{}}", operator.symbol()), (right, &b));
-            return Known::Mixed;
+            let operation = format!("{{}} {} {{}}", operator.symbol());
+            let (written, known) = self.combine((left, &a), &operation, (right, &b));
+            *node = written;
+            return known;
         }
         Known::of_binary(operator, a, b)
     }
