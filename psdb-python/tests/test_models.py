@@ -383,6 +383,7 @@ def test_a_result_of_set_is_a_dict_that_its_model_reads(psdb_client):
     assert doubled.set(seatCount=lambda t: 5).select(lambda t: t["seat_count"]).to_list() == [5]
     moved = doubled.set(stops=lambda t: [{"zip_code": 9}])
     assert moved.select(lambda t: [stop.zip_code for stop in t.stops]).to_list() == [[9]]
+    assert moved.set(allStops=lambda t: []).select(lambda t: t["stops"]).to_list() == [[]]
     more = doubled.set(stops=lambda t: [*t.stops, {"zip_code": 9}])
     assert more.select(lambda t: [stop.zip_code for stop in t.stops]).to_list() == [[7, 9]]
     each = trips.pipeline().unnest(lambda t: [3, 4], "seat_count")

@@ -19,7 +19,7 @@ from ._arguments import (
 )
 from ._errors import InvalidQuery
 from ._files import ExportFormat, exported
-from ._lambdas import Argument, Purpose, item_in, second_name, with_field
+from ._lambdas import Argument, Purpose, item_in, other_names, with_field
 from ._models import reader
 from ._reports import Plan
 from ._results import Results
@@ -187,11 +187,11 @@ class Pipeline(Generic[T]):
     def _adding(self, name: str, known: Argument, *step: object) -> Pipeline[Any]:
         """Appends a step that adds a field."""
         longer = self._then(with_field(self._model, name, known), *step)
-        if not (copy := second_name(self._model, name)):
-            return longer
         # The model reads its alias, and programs of release 0.1.2 read the name.
-        other, read, known = copy
-        return longer._then(with_field(longer._model, other, known), "set", other, (read, None))
+        for other, read, shape in other_names(self._model, name):
+            added = with_field(longer._model, other, shape)
+            longer = longer._then(added, "set", other, (read, None))
+        return longer
 
     def _keeping(self, *step: object) -> Pipeline[T]:
         return self._then(self._model, *step)

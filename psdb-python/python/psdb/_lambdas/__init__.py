@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import functools
 import operator
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterator
 from types import FunctionType
 from typing import Any, TypeAlias
 
@@ -33,8 +33,8 @@ __all__ = [
     "Argument",
     "Purpose",
     "item_in",
+    "other_names",
     "read_path",
-    "second_name",
     "translate",
     "translate_step",
     "with_field",
@@ -112,24 +112,26 @@ def with_field(row: Argument, name: str, value: Argument) -> Argument:
     return Shape(Row, (shape.parts[0], *added.values()), names=tuple(added))
 
 
-def second_name(row: Argument, name: str) -> tuple[str, str, Argument] | None:
-    """Where `set` copies a field of a result, a lambda that reads it, and its shape.
+def other_names(row: Argument, name: str) -> Iterator[tuple[str, str, Argument]]:
+    """The fields to which a step copies the field `name`, each with its lambda and its shape.
 
-    That is its alias, with stored names inside, or the Python name that an earlier `set` has added.
-    Returns `None` if its model would read it as it is.
+    These are its alias, with stored names inside, and the Python name that an earlier step has set.
     """
     shape = argument_shape(row)
     model = model_of(shape)
     inside = layout(model)
     if not inside or not alias_table(model):
-        return None
+        return
     stored, annotation = inside.field(name, warns=False)
-    added = (it for it in shape.names if it != name and inside.field(it, warns=False)[0] == name)
-    other = next(added, stored)
-    if not layout(annotation):
-        return None if other == name else (other, f"lambda d: d[{name!r}]", None)
-    renamed = renaming(f"{{{name!r}: d[{name!r}]}}", repr(alias_table(model)))
-    return stored, f"lambda d: {renamed}[{stored!r}]", of_annotation(annotation)
+    plain = f"lambda d: d[{name!r}]"
+    for added in shape.names:
+        if added != name and inside.field(added, warns=False)[0] == name:
+            yield added, plain, None
+    if layout(annotation):
+        renamed = renaming(f"{{{name!r}: d[{name!r}]}}", repr(alias_table(model)))
+        yield stored, f"lambda d: {renamed}[{stored!r}]", of_annotation(annotation)
+    elif stored != name:
+        yield stored, plain, None
 
 
 def item_in(items: Argument) -> Argument:
