@@ -228,7 +228,7 @@ async fn a_time_inside_a_result_is_a_time_for_the_next_step() {
     let (time, id) = (&AT["lambda d: ".len()..], "lambda d: d._id");
     let by_minute = events.pipeline().sort([SortKey::ascending("lambda d: d.minute")]).select(id);
     let by_minute = results(by_minute).await;
-    let wide: String = (0..300).map(|n| format!("'f{n}': str({n}), ")).collect();
+    let wide = (0..300).map(|n| format!("'f{n}': str({n}), ")).collect::<Vec<_>>().concat();
 
     for (inside, first) in [
         (format!("({time}, 1)"), "('2024-03-10T00:00Z', 1)"),
