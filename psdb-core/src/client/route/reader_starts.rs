@@ -1,7 +1,8 @@
 //! Lets the feed readers of a client start a few at a time. A node has one client.
 //!
 //! If hundreds start at once, their requests fill each queue on the way to the shards, and a write
-//! waits behind all of them. Here they wait before they send anything.
+//! waits behind all of them. Here they wait before they read their snapshot, or check
+//! their token.
 //!
 //! Invariant: a slow start keeps its turn for [`TURN`] at most, and waiting never fails.
 

@@ -50,12 +50,9 @@ pub(crate) enum Known {
 
 /// The functions of `datetime` and `date` that make a time.
 const MAKERS: [&str; 6] = ["from", "utcfrom", "now", "utcnow", "today", "strptime"];
-/// The methods whose result can have a part of their owner or of an argument.
-const PASSING: [&str; 12] = [
-    "get",
-    "keys",
-    "values",
-    "items",
+/// The methods, besides those that read a dict, whose result can have a part of their owner or of
+/// an argument.
+const PASSING: [&str; 8] = [
     "copy",
     "date",
     "replace",

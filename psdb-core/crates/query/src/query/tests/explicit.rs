@@ -127,6 +127,24 @@ fn a_name_that_hides_what_reads_a_time_is_refused() {
 }
 
 #[test]
+fn a_stored_lambda_reads_the_times_that_its_text_shows_as_a_query_does() {
+    for body in [
+        "d.east < NOON <= d['csv'] <= NOON",
+        "d.csv == NOON and NOON != d.east and d.csv in [NOON] and d.east not in (NOON,)",
+        "NOON in d.times and any(t == NOON for t in d.times)",
+        "(NOON - d.east).seconds == 3600 and max(d.east, NOON) == NOON",
+        "d.day == date(2024, 3, 1) and d.none in (None, NOON) and (d.csv, 2) > (NOON, 1)",
+        "len(d.items) + d.inner.keys",
+    ] {
+        let text = format!("lambda d: {}", body.replace("NOON", NOON));
+        let stored = Lambda::explicit_text(&text).unwrap();
+        assert_ne!(stored, text);
+        assert_eq!(stored, sent(&text));
+        assert_eq!(Lambda::explicit_text(&stored).unwrap(), stored);
+    }
+}
+
+#[test]
 fn a_stored_lambda_that_may_have_worked_keeps_its_text() {
     let text = "lambda d: dict([(1, date.fromisoformat(d['day']))])[1] > date(2024, 1, 1)";
     assert_eq!(Lambda::explicit_text(text).unwrap(), text);

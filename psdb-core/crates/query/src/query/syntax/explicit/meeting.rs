@@ -30,6 +30,7 @@ type Operand<'a> = (&'a mut Node, &'a Known);
 
 /// The condition that a collection has only texts of times, which Python can order.
 fn are_ordered(texts: &str, own: &str) -> String {
+    // 1 for a time with an offset, 2 for one without, and `False` for any other value.
     let kind = format!(
         "type({own}) is str and bool(re.fullmatch('{WITH_HOURS}', {own})) \
          and 1 + ({}.tzinfo is None)",
@@ -73,12 +74,16 @@ impl Writer<'_> {
             (_, Known::Text(form)) => {
                 self.write(node, &format!("X and ({})", form.reading("X")), None);
             }
+
+            // What is written out is changed in place.
             (Kind::Tuple(items) | Kind::List(items), Known::Items(each)) => {
                 items
                     .iter_mut()
                     .zip(each)
                     .for_each(|(item, known)| self.read_computed(item, known));
             }
+
+            // Any other container is copied, unless it is null or empty.
             (_, Known::Items(each)) => {
                 let items: Vec<_> = (0..each.len()).map(|at| format!("X[{at}]")).collect();
                 let mut list = node.clone();

@@ -230,6 +230,8 @@ impl Writer<'_> {
             Kind::Dict(entries) => self.dict(Known::Nothing, entries),
             Kind::Comprehension(parts) => self.comprehension(parts),
             Kind::Lambda(..) => self.function(node, &[], &Known::Mixed),
+
+            // These are never a time.
             Kind::Unary(_, operand) => match self.node(operand) {
                 Known::Duration => Known::Duration,
                 Known::Plain | Known::Data => Known::Plain,
