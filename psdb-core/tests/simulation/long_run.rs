@@ -7,8 +7,11 @@ use std::io::Write;
 use std::ops::RangeInclusive;
 
 use psdb_core::World;
+use psdb_core::env::Env;
 use psdb_core::testing::simulation::{Report, SeedRun, each_seed};
 use psdb_core::world::FaultClass;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
 
 use crate::feed::feed_workload;
 use crate::health::health_workload;
@@ -56,8 +59,23 @@ fn seeds(text: &str) -> RangeInclusive<u64> {
     first..=last
 }
 
-/// One seed of the workload that `PSDB_WORKLOAD` names. The default is `mixed`.
+/// Begins each line of the log with the time of the trace.
+struct SimulatedTime(Env, psdb_core::env::Instant);
+
+impl FormatTime for SimulatedTime {
+    fn format_time(&self, line: &mut Writer<'_>) -> std::fmt::Result {
+        write!(line, "{:.6}", self.0.instant().elapsed_since(self.1).as_secs_f64())
+    }
+}
+
+/// One seed of the workload that `PSDB_WORKLOAD` names. The default is `mixed`. With `PSDB_LOG`, a
+/// failure shows the log of the nodes.
 async fn workload(world: World) {
+    if let Ok(filter) = std::env::var("PSDB_LOG") {
+        let time = SimulatedTime(world.env().clone(), world.env().instant());
+        let log = tracing_subscriber::fmt().with_env_filter(filter).with_timer(time);
+        log.with_ansi(false).with_writer(std::io::stderr).init();
+    }
     match std::env::var("PSDB_WORKLOAD").as_deref() {
         Ok("mixed") | Err(_) => Box::pin(mixed_workload(world)).await,
         Ok("transactions") => Box::pin(transaction_workload(world)).await,
