@@ -173,3 +173,9 @@ async fn until_healthy(world: &World, client: &Client) {
 fn shards_continue_from_one_worker() {
     simulate(1..=8, loss_workload);
 }
+
+/// The survivor crashes before it removes its note, and new workers follow the master meanwhile.
+#[test]
+fn a_survivor_does_not_wait_for_workers_that_follow_its_master() {
+    simulate([178_447_943_456_737], loss_workload);
+}

@@ -130,11 +130,7 @@ impl Core {
         if !self.is_recovering() {
             return Ok(());
         }
-        let note = self.directory.read_note::<Recovery>(Recovery::FILE_NAME).await;
-        let own = note.map_err(|error| error.to_string())?;
-        let own = own.filter(|own| own.generation == self.generation()).ok_or_else(|| {
-            format!("its file is missing; repeat 'recover' with --after {}", self.generation().0)
-        })?;
+        let own = self.own_recovery().await?;
 
         // First only ask, so that a survivor that cannot succeed binds no worker.
         let answers = self.survey_all().await;
@@ -167,6 +163,15 @@ impl Core {
         self.propose(&resume, RESUME_TIMEOUT).await.map_err(|error| error.to_string())?;
         self.report_recovery(&metadata);
         Ok(())
+    }
+
+    /// The recovery that has made this master a survivor.
+    async fn own_recovery(&self) -> Result<Recovery, String> {
+        let note = self.directory.read_note::<Recovery>(Recovery::FILE_NAME).await;
+        let own = note.map_err(|error| error.to_string())?;
+        own.filter(|own| own.generation == self.generation()).ok_or_else(|| {
+            format!("its file is missing; repeat 'recover' with --after {}", self.generation().0)
+        })
     }
 
     /// Checks that a worker follows the recovery `own`, or can do so.

@@ -20,7 +20,7 @@ use super::placements::{Answers, birth_of};
 use crate::master::Core;
 use crate::master::service::{Answer, registration};
 use crate::metadata::{Command, Metadata, Survival};
-use crate::protocol::{RecoveryDecision, ShardRecovery, SurvivingReplica, WorkerStatus};
+use crate::protocol::{Recovery, RecoveryDecision, ShardRecovery, SurvivingReplica, WorkerStatus};
 use crate::sharding::Placement;
 use crate::sorted::Gather as _;
 use crate::types::{Epoch, Feature, Generation, NodeId, ShardId};
@@ -33,6 +33,8 @@ struct Facts<'a> {
     lost: &'a BTreeSet<NodeId>,
     /// The generation of this master. It is later than that of the map during its recovery.
     generation: Generation,
+    /// The recovery of this master, if it has had one.
+    recovery: Option<Recovery>,
 }
 
 impl Core {
@@ -66,11 +68,12 @@ impl Core {
         let lost: BTreeSet<NodeId> = request.lost.iter().map(|it| NodeId::from_name(it)).gather();
         self.group.state().check_not_lost(&request.worker.name)?;
         self.recovery.lock().workers.insert(survivor, request.worker.address.clone());
-        let answers = self.survey_all().await;
+        let recovery = self.own_recovery().await.ok();
+        let answers = &self.survey_all().await;
         let metadata = self.group.state();
         let generation = self.generation();
         let facts =
-            Facts { metadata: &metadata, answers: &answers, survivor, lost: &lost, generation };
+            Facts { metadata: &metadata, answers, survivor, lost: &lost, generation, recovery };
 
         let mut shards = Vec::new();
         let mut births = BTreeMap::new();
@@ -136,7 +139,9 @@ impl Facts<'_> {
         let reason = if !self.answers.contains_key(&self.survivor) {
             "the masters do not reach it".into()
         } else if self.is_map_outdated() {
-            let bound = self.answers.values().find(|answer| answer.has_masters)?;
+            // The master of a worker that follows this recovery is this one.
+            let mut others = self.answers.values().filter(|it| Some(it.follows) != self.recovery);
+            let bound = others.find(|answer| answer.has_masters)?;
             format!("worker '{}' still has masters, or has just started", bound.heartbeat.name)
         } else {
             let alive = lost.find(|worker| worker.status == WorkerStatus::Alive)?;
