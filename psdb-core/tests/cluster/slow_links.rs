@@ -83,6 +83,29 @@ async fn a_follower_that_lags_catches_up_over_a_slow_link() {
     cluster.settle(TIMEOUT).await.expect("it has all of 54 MB after 22 s");
 }
 
+/// The follower lacks only the last entry. Half of the log would take ten seconds.
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_sends_a_follower_only_what_it_lacks() {
+    let cluster = three_and_three(223).shards(1).start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    for _ in 0..40 {
+        notes.insert_one(&json!({"text": "x".repeat(50_000)})).await.expect("inserts");
+    }
+    cluster.settle(TIMEOUT).await.expect("settles");
+    let statuses = cluster.shard_status(ShardId(0)).await;
+    let named = |role| statuses.iter().find(|(_, it)| it.role == role).expect("has one").0;
+    let (leader, follower) = (named(Role::Leader), named(Role::Follower));
+
+    cluster.partition(&[leader], &[follower]);
+    notes.insert_one(&json!({})).await.expect("inserts");
+    cluster.limit_bandwidth(100_000);
+    cluster.crash(leader).await.expect("crashes");
+    let begun = cluster.env().instant();
+    notes.insert_one(&json!({})).await.expect("inserts");
+    let pause = cluster.env().instant().elapsed_since(begun);
+    assert!(pause < Duration::from_secs(4), "{pause:?}");
+}
+
 /// The largest document takes longer each way than a client waits for a silent node. It still
 /// arrives, because the node is not silent.
 #[tokio::test(start_paused = true)]

@@ -201,7 +201,11 @@ impl Outgoing {
 }
 
 /// Sends a message as it is.
-async fn append_whole(link: &Link, request: Request, limit: Duration) -> io::Result<Response> {
+pub(super) async fn append_whole(
+    link: &Link,
+    request: Request,
+    limit: Duration,
+) -> io::Result<Response> {
     match link.request(RaftRequest::Append(request), limit).await? {
         RaftReply::Append(response) => Ok(response),
         RaftReply::Refused(reason) => Err(io::Error::other(reason)),

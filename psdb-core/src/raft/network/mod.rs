@@ -16,6 +16,7 @@ pub(super) mod addresses;
 mod append_size;
 mod commit_notice;
 pub(super) mod disk_space;
+mod log_search;
 pub(super) mod message;
 pub(super) mod snapshot_transfer;
 
@@ -39,7 +40,7 @@ use tokio::sync::watch;
 
 use crate::codec::frame;
 use crate::env::Env;
-use crate::raft::engine::{Engine, EntrySize, Member, Membership, Snapshot, Vote};
+use crate::raft::engine::{Engine, Member, Membership, Snapshot, Vote};
 use crate::raft::log::retention::Retention;
 use crate::raft::state::integrity::Integrity;
 use crate::raft::state::replica::ReplicaPlace;
@@ -49,10 +50,8 @@ use addresses::Addresses;
 use append_size::Sender;
 use commit_notice::CommitNotices;
 use disk_space::PeerDiskSpace;
+use log_search::LogSearch;
 use message::{RaftMessage, RaftReply, RaftRequest};
-
-/// Up to this size, entries that a follower may have are sent without asking it first.
-const RESENT_BYTES: usize = 16 << 10;
 
 /// Makes links from this replica to the others.
 #[derive(Clone)]
@@ -85,8 +84,7 @@ pub(crate) struct FollowerLink {
     link: Link,
     pieces: Sender,
     notices: CommitNotices,
-    /// Whether the follower is known to lack entries of earlier terms.
-    lacks_old_entries: bool,
+    search: LogSearch,
 }
 
 impl RaftNetworkFactory<Engine> for Links {
@@ -97,7 +95,7 @@ impl RaftNetworkFactory<Engine> for Links {
             link: self.link(target, member.address()),
             pieces: Sender::default(),
             notices: CommitNotices::default(),
-            lacks_old_entries: false,
+            search: LogSearch::default(),
         }
     }
 }
@@ -220,35 +218,6 @@ fn unexpected(what: &'static str) -> CallError {
     RPCError::Network(NetworkError::new(&io::Error::other(what)))
 }
 
-impl FollowerLink {
-    /// Removes the entries of earlier terms from a request, if they are large and the follower has
-    /// them. A new leader searches for the end of each follower's log by sending parts of its own,
-    /// and commits nothing meanwhile.
-    async fn leave_out_known(
-        &mut self,
-        request: &mut AppendEntriesRequest<Engine>,
-        timeout: Duration,
-    ) -> io::Result<()> {
-        let term = request.vote.leader_id.term;
-        let count = request.entries.partition_point(|entry| entry.log_id.leader_id.term < term);
-        let old = &request.entries[..count];
-        let bytes: usize = old.iter().map(EntrySize::size_bytes).sum();
-        if self.lacks_old_entries || bytes <= RESENT_BYTES {
-            return Ok(());
-        }
-
-        let prev_log_id = old.last().map(|entry| entry.log_id);
-        let question = AppendEntriesRequest { prev_log_id, entries: Vec::new(), ..*request };
-        if Box::pin(self.pieces.append(&self.link, question, timeout)).await?.is_success() {
-            request.prev_log_id = prev_log_id;
-            request.entries.drain(..count);
-        } else {
-            self.lacks_old_entries = true;
-        }
-        Ok(())
-    }
-}
-
 impl RaftNetwork<Engine> for FollowerLink {
     async fn append_entries(
         &mut self,
@@ -280,10 +249,15 @@ impl RaftNetwork<Engine> for FollowerLink {
         }
 
         let last = request.entries.last().map(|entry| (request.vote, entry.log_id));
-        if let Err(error) = self.leave_out_known(&mut request, heartbeat).await {
-            return Err(self.link.failed(&error).await);
-        }
-        match self.pieces.append(&self.link, request, heartbeat).await {
+        let sent = match self.search.leave_out_known(&self.link, &mut request, heartbeat).await {
+            Ok(()) => self.pieces.append(&self.link, request, heartbeat).await,
+            Err(answer) => answer,
+        };
+        match sent {
+            Ok(AppendEntriesResponse::Conflict) => {
+                self.search.forget_known();
+                Ok(AppendEntriesResponse::Conflict)
+            }
             Ok(AppendEntriesResponse::Success) if let Some(last) = last => {
                 self.notices.acknowledged(last, self.link.env().instant(), heartbeat);
                 Ok(AppendEntriesResponse::Success)
