@@ -2,8 +2,8 @@
 //! offsets. The result is the same for any number of shards, sorted or page by page.
 
 use psdb_core::client::Group;
-use psdb_core::query::Aggregate;
 use psdb_core::query::pipeline::{SortKey, Summary};
+use psdb_core::query::{Aggregate, lambda};
 use psdb_core::{Cluster, Database, Document, Value};
 use serde_json::json;
 
@@ -246,4 +246,45 @@ async fn a_time_inside_a_result_is_a_time_for_the_next_step() {
         let sorted = made().sort([SortKey::ascending("lambda d: d.v")]).select(id);
         assert_eq!(results(sorted).await, by_minute, "{inside}");
     }
+}
+
+/// Each place of a tuple is ordered by time if Python can order its times, and else by text.
+#[tokio::test]
+async fn tuples_of_computed_times_are_always_ordered() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    notes.insert_one(&json!({})).await.expect("inserts");
+    let times = "lambda d: {'day': date(2024, 3, 2), 'naive': datetime(2024, 3, 1, 1), \
+        'east': datetime.fromisoformat('2024-03-01T16:00+05:00'), \
+        'noon': datetime.fromisoformat('2024-03-01T12:00Z')}";
+    for body in [
+        "max([(d.east, 'a'), (d.day, 'b'), (d.naive, 'c')])[1]",
+        "max((d.east, d.day, 'a'), (d.noon, d.naive, 'b'))[2]",
+        "sorted([(0, None, 'c'), (1, d.noon, 'b'), (1, d.east, 'a')])[-1][2]",
+        "'ab'[max([[t for _ in 'xy'] for t in (d.naive, d.day)]) == [d.day, d.day]]",
+        "'ab'[max([[t for _ in 'xy'] for t in (d.east, d.noon)]) == [d.noon, d.noon]]",
+    ] {
+        let last = notes.pipeline().select(times).select(format!("lambda d: {body}"));
+        assert_eq!(results(last).await.expect("runs"), r#"["b"]"#, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn a_parameter_may_have_the_name_of_what_reads_a_time() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let events = filled(&cluster, 3).await;
+    let bound = "2024-03-10T02:00+01:00";
+
+    let early = lambda("lambda d: d.t < min and len(min) > 3").bind("min", bound);
+    let early = events.pipeline().set("t", AT).filter(early).group(Summary::all().count("n"));
+    assert_eq!(results(early).await.expect("runs"), r#"[{"n": 12}]"#);
+
+    // The key of the sort hides `len` from the filter, too.
+    let same = || events.find("lambda d: d.at == datetime.fromisoformat(type)").bind("type", bound);
+    let sorted = || same().sort("lambda d: d.minute * len").bind("len", &1);
+    let found: Vec<Document> = sorted().await.expect("asks").try_collect().await.expect("reads");
+    assert_eq!(found.len(), 6);
+    let first = sorted().page_size(4).await.expect("reads");
+    let second = sorted().page_size(4).after(first.next_token).await.expect("reads");
+    assert_eq!([first.results, second.results].concat(), found);
 }

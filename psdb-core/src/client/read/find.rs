@@ -248,7 +248,7 @@ impl Find<Document> {
         })
     }
 
-    pub(crate) fn compile(&mut self) -> Result<ByPurpose<Option<Program>>> {
+    fn compile(&mut self) -> Result<ByPurpose<Option<Program>>> {
         let router = self.database.router();
         self.spec.compile(router.programs(), router.env().now())
     }

@@ -147,8 +147,8 @@ fn read_items(
             });
         }
 
-        let bindings = Bindings::of(&find.compile()?);
-        let router = find.database.router().clone();
+        let (router, mut sent) = (find.database.router().clone(), find.spec.clone());
+        let bindings = Bindings::of(&sent.compile(router.programs(), router.env().now())?);
         let mut now = bindings.uses_now().then(|| router.env().now());
         let deadline = router.deadline(find.database.timeout());
         let key = router.page_key(deadline).await?;
@@ -157,7 +157,7 @@ fn read_items(
 
         // Begin after the last result of the page before.
         let QuerySpec { skip, limit, .. } = find.spec;
-        let query = fingerprint(&Query::of(find.spec.clone()), &bindings, skip, limit);
+        let query = fingerprint(&Query::of(sent), &bindings, skip, limit);
         let (mut after, mut left) = (None, limit);
         if let Some(text) = &token {
             let token = PageToken::open(text, &key, router.env().now(), database, query)?;

@@ -100,22 +100,21 @@ pub(super) fn compile(
     shared: &Parameters,
     now: Timestamp,
 ) -> Result<ByPurpose<Option<Program>>> {
-    let compile = |lambdas: &ByPurpose<Option<(&mut String, &Parameters)>>| {
-        let lambdas =
-            lambdas.each_ref().map(|it| it.as_ref().map(|(text, own)| (text.as_str(), *own)));
-        compile_as_written(programs, lambdas, shared, now)
-    };
     // The columns of mistakes are those of the texts as they were written.
-    let compiled = compile(&lambdas)?;
-    let mut is_changed = false;
-    for (text, own) in lambdas.iter_mut().flatten() {
+    let written = lambdas.each_ref().map(|it| it.as_ref().map(|(text, own)| (text.as_str(), *own)));
+    let mut compiled = compile_as_written(programs, written, shared, now)?;
+    for (lambda, program) in lambdas.iter_mut().zip(&mut compiled) {
+        let Some((text, own)) = lambda else { continue };
         let (own, shared) = (own.values()?, shared.values()?);
         let values = |name: &str| value_in(own, name).or_else(|| value_in(shared, name));
-        if let (Some(changed), _) = explicit(text, &values, &Known::Data, Role::Query)? {
-            (**text, is_changed) = (changed, true);
+        let mut sent = explicit(text, &values, &Known::Data, Role::Query)?;
+        if let Some(changed) = sent.changed.take() {
+            let values = sent.parameters(used_by(program.as_ref()));
+            *program = Some(programs.bind(&changed, &values, &[])?);
+            **text = changed;
         }
     }
-    if is_changed { compile(&lambdas) } else { Ok(compiled) }
+    Ok(compiled)
 }
 
 fn compile_as_written(

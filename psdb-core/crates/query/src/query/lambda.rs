@@ -100,8 +100,11 @@ impl Lambda {
     pub fn explicit_text(text: &str) -> Result<String> {
         // The caller reports a mistake, with its column in the text as it was written.
         let is_valid = Program::compile(text).is_ok();
-        let changed =
-            if is_valid { explicit(text, &|_| None, &Known::Data, Role::Stored)?.0 } else { None };
+        let changed = if is_valid {
+            explicit(text, &|_| None, &Known::Data, Role::Stored)?.changed
+        } else {
+            None
+        };
         Ok(changed.unwrap_or_else(|| text.to_owned()))
     }
 

@@ -252,7 +252,8 @@ impl Compiler<'_> {
 
         let value = |name: &str| value_in(&values, name);
         let role = if is_key { Role::Key } else { Role::Query };
-        let (changed, known) = explicit(&lambda.text, &value, &self.row, role)?;
+        let sent = explicit(&lambda.text, &value, &self.row, role)?;
+        let (values, changed, known) = (sent.parameters(values), sent.changed, sent.result);
         let program =
             changed.as_ref().map_or(Ok(program), |it| self.programs.bind(it, &values, &[]))?;
         let named = named_by(program.code(), lambda.has_defaults);

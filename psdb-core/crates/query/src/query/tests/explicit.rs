@@ -16,7 +16,7 @@ const DOCUMENT: &[u8] = br#"{
 const NOON: &str = "datetime(2024, 3, 1, 12, tzinfo=timezone.utc)";
 
 fn sent(text: &str) -> String {
-    let (changed, _) = explicit(text, &|_| None, &Known::Data, Role::Query).unwrap();
+    let changed = explicit(text, &|_| None, &Known::Data, Role::Query).unwrap().changed;
     changed.unwrap_or_else(|| text.to_owned())
 }
 
@@ -119,11 +119,18 @@ fn times_texts_and_durations_stay_what_they_are_on_any_detour() {
 }
 
 #[test]
-fn a_name_that_hides_what_reads_a_time_is_refused() {
-    let hiding = |body| Lambda::explicit_text(&format!("lambda type: {body} == date(2024, 3, 1)"));
-    let error = hiding("type.day").unwrap_err().to_string();
-    assert!(error.contains("the name 'type' hides"), "{error}");
-    hiding("date.fromisoformat(type.day)").unwrap();
+fn a_variable_may_have_the_name_of_what_reads_a_time() {
+    for body in [
+        "all(type == NOON for type in [d.csv]) and type(d.zero) is int",
+        "[len for len, str in [(d.csv, 'len_')] if len == NOON and str == 'len_'] == [d.csv]",
+        "len([len for len in d.times[: len(d.k)] if len == NOON]) == 1",
+        "(lambda min, set=set: (min, 1) >= (NOON, 1) and not set())(min=d.csv)",
+        "all(dict(type=type)['type'] == NOON and f'{type}' == d.csv for type in [d.csv])",
+    ] {
+        assert_eq!(value(body), "true", "{body}");
+    }
+    let stored = Lambda::explicit_text("lambda type: type.day == date(2024, 3, 1)").unwrap();
+    assert!(stored.starts_with("lambda type_: type(type_.day) is str"), "{stored}");
 }
 
 #[test]

@@ -66,21 +66,53 @@ fn are_texts<'k>(values: impl IntoIterator<Item = &'k Known>) -> bool {
     Known::made_of(values) != Known::Mixed
 }
 
+/// The values that are in one place of all items of a list that is ordered.
+struct Column<'c> {
+    /// The template of their list.
+    values: String,
+    /// For each column of texts so far, the condition that they can be ordered as times.
+    conditions: &'c mut Vec<String>,
+}
+
+/// The column of the item `at` of the values of `column`, or else of all their items.
+fn inner<'c>(
+    column: &'c mut Option<Column<'_>>,
+    own: &str,
+    at: Option<usize>,
+) -> Option<Column<'c>> {
+    let Column { values, conditions } = column.as_mut()?;
+    let values = match at {
+        Some(at) => format!("[{own}[{at}] for {own} in {values} if {own}]"),
+        None => format!("[{own}i for {own} in {values} if {own} for {own}i in {own}]"),
+    };
+    Some(Column { values, conditions })
+}
+
 impl Writer<'_> {
     /// Reads the texts of computed times, at any depth.
     pub(super) fn read_computed(&mut self, node: &mut Node, known: &Known) {
+        self.read_texts(node, known, None);
+    }
+
+    /// As [`Writer::read_computed`]. The texts of a `column` stay texts unless its condition holds.
+    fn read_texts(&mut self, node: &mut Node, known: &Known, mut column: Option<Column<'_>>) {
+        let own = self.own.clone();
         match (&mut node.kind, known) {
             _ if !known.has_computed_text() || self.copied > super::COPIED_BYTES => {}
             (_, Known::Text(form)) => {
-                self.write(node, &format!("X and ({})", form.reading("X")), None);
+                let mut template = format!("X and ({})", form.reading("X"));
+                if let Some(Column { values, conditions }) = column {
+                    template += &format!(" if {own}s[{}] else X", conditions.len());
+                    conditions.push(are_ordered(&format!("{values} if {own}"), &own));
+                }
+                self.write(node, &template, None);
             }
 
             // What is written out is changed in place.
             (Kind::Tuple(items) | Kind::List(items), Known::Items(each)) => {
-                items
-                    .iter_mut()
-                    .zip(each)
-                    .for_each(|(item, known)| self.read_computed(item, known));
+                for (at, (item, known)) in items.iter_mut().zip(each).enumerate() {
+                    self.read_texts(item, known, inner(&mut column, &own, Some(at)));
+                }
             }
 
             // Any other container is copied, unless it is null or empty.
@@ -88,13 +120,12 @@ impl Writer<'_> {
                 let items: Vec<_> = (0..each.len()).map(|at| format!("X[{at}]")).collect();
                 let mut list = node.clone();
                 self.write(&mut list, &format!("[{}]", items.join(", ")), None);
-                self.read_computed(&mut list, known);
+                self.read_texts(&mut list, known, column);
                 self.write(node, "X and type(X)(Y)", Some(&list));
             }
             (_, Known::List(item) | Known::Set(item)) => {
-                let own = self.own.clone();
                 let mut element = Node::new(Kind::Name(own.clone()), node.column);
-                self.read_computed(&mut element, item);
+                self.read_texts(&mut element, item, inner(&mut column, &own, None));
                 let template = match known {
                     Known::Set(_) => format!("{{Y for {own} in X}}"),
                     _ => format!("X and type(X)([Y for {own} in X])"),
@@ -227,11 +258,10 @@ impl Writer<'_> {
         }
         let own = self.own.clone();
         let mut read = Node::new(Kind::Name(own.clone()), 0);
-        self.read_computed(&mut read, &item);
-        let template = match item {
-            Known::Text(_) => format!("(lambda {own}: Y) if {} else None", are_ordered("X", &own)),
-            _ => format!("lambda {own}: Y"),
-        };
+        let mut conditions = Vec::new();
+        let column = Column { values: "X".into(), conditions: &mut conditions };
+        self.read_texts(&mut read, &item, Some(column));
+        let template = format!("(lambda {own}s: lambda {own}: Y)([{}])", conditions.join(", "));
         self.write(&mut key, &template, Some(&read));
         arguments.push(Argument { name: Some("key".into()), value: key });
         given.push(Known::Other);

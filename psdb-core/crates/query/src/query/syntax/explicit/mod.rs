@@ -13,6 +13,9 @@
 //! Invariant: for a lambda of documents, doing it again changes nothing.
 
 mod meeting;
+mod renaming;
+
+use std::collections::BTreeSet;
 
 use super::ast::{Argument, Binary, Comprehension, Kind, Literal, Made, Node, Target};
 use super::known::{Form, Known};
@@ -20,7 +23,9 @@ use super::lexer::invalid;
 use super::{parser, printer};
 use crate::query::eval::datetime::DateTime;
 use crate::query::eval::object::{Method, Type};
-use crate::types::{Error, Result, Value};
+use crate::query::lambda::{Named, in_order};
+use crate::types::{Result, Value};
+use renaming::Renaming;
 
 /// The built-in names in what is written.
 const USED_NAMES: [&str; 16] = [
@@ -65,38 +70,72 @@ pub(crate) enum Role {
     Stored,
 }
 
-/// The lambda as it is sent; `None` if that is `text`. Also returns what is known of its result.
-/// `argument` is what it gets.
+/// A lambda as it is sent.
+pub(crate) struct Explicit {
+    /// `None` if the text stays as it is.
+    pub(crate) changed: Option<String>,
+    /// What is known of its result.
+    pub(crate) result: Known,
+    renamed: Vec<Renaming>,
+}
+
+impl Explicit {
+    /// The parameters that the lambda uses, with the names that they have in its new text.
+    pub(crate) fn parameters(&self, mut used: Vec<Named>) -> Vec<Named> {
+        for renaming in &self.renamed {
+            used.iter_mut().for_each(|(name, _)| _ = renaming.declare(name));
+        }
+        in_order(used)
+    }
+}
+
+/// Writes out a lambda. `argument` is what it gets.
 pub(crate) fn explicit(
     text: &str,
     values: Values<'_>,
     argument: &Known,
     role: Role,
-) -> Result<(Option<String>, Known)> {
-    let parsed = (argument.has_time() || may_change(text)).then(|| parser::parse(text));
-    let Some(Ok((parameter, mut body))) = parsed else { return Ok((None, Known::Data)) };
+) -> Result<Explicit> {
+    let mut renamed: Vec<Renaming> = Vec::new();
+    loop {
+        let parsed = (argument.has_time() || may_change(text)).then(|| parser::parse(text));
+        let Some(Ok((mut parameter, mut body))) = parsed else {
+            return Ok(Explicit { changed: None, result: Known::Data, renamed });
+        };
+        for renaming in &renamed {
+            let is_hidden = renaming.declare(&mut parameter) || values(&renaming.from).is_some();
+            renaming.apply(&mut body, is_hidden);
+        }
+        let values = |name: &str| match renamed.iter().find(|it| it.to == name || it.from == name) {
+            Some(renaming) => values(&renaming.from).filter(|_| renaming.to == name),
+            None => values(name),
+        };
 
-    let underscores =
-        text.split("time").map(|rest| rest.len() - rest.trim_start_matches('_').len());
-    let mut writer = Writer {
-        values,
-        variables: vec![(parameter.clone(), argument.clone())],
-        own: format!("time_{}", "_".repeat(underscores.max().unwrap_or(0))),
-        guesses: role != Role::Stored,
-        is_changed: false,
-        copied: 0,
-        refusal: None,
-    };
-    let result = writer.node(&mut body);
-    if role == Role::Key {
-        writer.read_computed(&mut body, &result);
+        let mut writer = Writer {
+            values: &values,
+            variables: vec![(parameter.clone(), argument.clone())],
+            own: renaming::unused("time", text),
+            guesses: role != Role::Stored,
+            is_changed: false,
+            copied: 0,
+            hidden: BTreeSet::new(),
+        };
+        let result = writer.node(&mut body);
+        if role == Role::Key {
+            writer.read_computed(&mut body, &result);
+        }
+        if writer.copied > COPIED_BYTES {
+            let reason = "the lambda is too large once its times are written out";
+            return Err(invalid(reason, 1, Some("nest fewer comparisons and lists of times")));
+        }
+
+        let Writer { hidden, is_changed, .. } = writer;
+        if hidden.is_empty() {
+            let changed = is_changed.then(|| printer::print_lambda(&parameter, &body));
+            return Ok(Explicit { changed, result, renamed });
+        }
+        renamed.extend(hidden.into_iter().map(|name| Renaming::of(name, text)));
     }
-    if writer.copied > COPIED_BYTES {
-        let reason = "the lambda is too large once its times are written out";
-        return Err(invalid(reason, 1, Some("nest fewer comparisons and lists of times")));
-    }
-    writer.refusal.map_or(Ok(()), Err)?;
-    Ok((writer.is_changed.then(|| printer::print_lambda(&parameter, &body)), result))
 }
 
 /// False if a lambda certainly has no time, and no method of `dict` that is not called.
@@ -129,7 +168,8 @@ struct Writer<'v> {
     guesses: bool,
     is_changed: bool,
     copied: usize,
-    refusal: Option<Error>,
+    /// The built-in names that were written where a variable or a parameter hides them.
+    hidden: BTreeSet<String>,
 }
 
 impl Writer<'_> {
@@ -145,17 +185,15 @@ impl Writer<'_> {
         self.variables.iter().any(|(other, _)| other == name)
     }
 
-    /// Refuses the lambda if one of its names hides a built-in one that this expression needs.
-    fn check_names(&mut self, written: &mut Node, column: u32) {
+    /// Notes the built-in names that this expression needs, and that are hidden here.
+    fn check_names(&mut self, written: &mut Node) {
         if let Kind::Name(name) = &written.kind
             && USED_NAMES.contains(&name.as_str())
             && (self.is_variable(name) || (self.values)(name).is_some())
         {
-            let reason = format!("the name '{name}' hides a function that reads a text as a time");
-            let hint = Some("give the variable or the parameter another name");
-            self.refusal.get_or_insert_with(|| invalid(reason, column, hint));
+            self.hidden.insert(name.clone());
         }
-        written.visit_parts(&mut |part| self.check_names(part, column));
+        written.visit_parts(&mut |part| self.check_names(part));
     }
 
     /// Replaces a node by `template`, in which `X` stands for it and `Y` for `other`.
@@ -175,7 +213,7 @@ impl Writer<'_> {
             return;
         }
         let (_, mut written) = parser::parse(&format!("lambda X: {template}")).expect("a template");
-        self.check_names(&mut written, node.column);
+        self.check_names(&mut written);
         fill(&mut written, node, other.unwrap_or(node));
         (*node, self.is_changed) = (written, true);
     }
