@@ -181,3 +181,9 @@ impl Operator {
 fn a_healthy_cluster_can_spare_any_node() {
     simulate(1..=8, health_workload);
 }
+
+/// A worker checks itself just before it starts its replicas, and they answer just afterwards.
+#[test]
+fn a_replica_that_was_not_checked_is_not_healthy() {
+    simulate([5092], health_workload);
+}

@@ -121,6 +121,20 @@ impl NodeReport {
             .then(|| Problem::Behind { node: self.name.clone(), shards })
     }
 
+    /// The shards of this worker that have answered, but had no replica yet when it checked itself.
+    fn unchecked(&self, shards: &[ShardInfo], reports: &[ShardReport]) -> Option<Problem> {
+        let is_unchecked = |(info, report): &(&ShardInfo, &ShardReport)| {
+            info.replicas.len() > 1
+                && info.replicas.contains(&self.address)
+                && report.running(std::slice::from_ref(&self.address)) == 1
+                && self.replicas().all(|it| it.group.shard() != Some(info.shard))
+        };
+        let unchecked = shards.iter().zip(reports).filter(is_unchecked);
+        let shards: Vec<_> = unchecked.map(|(info, _)| info.shard).collect();
+        (self.check.is_some() && !shards.is_empty())
+            .then(|| Problem::Behind { node: self.name.clone(), shards })
+    }
+
     /// The nodes that answer the client, but not this node.
     fn unreachable(&self, all: &[NodeReport]) -> Option<Problem> {
         let is_cut_off = |other: &&NodeReport| {
@@ -273,6 +287,7 @@ impl Client {
             problems.extend(asked.filter_map(|worker| problem_of(worker, &shards, &reports)));
             problems.extend(problems_of_shards(&shards, &reports));
 
+            problems.extend(of_workers.iter().filter_map(|it| it.unchecked(&shards, &reports)));
             let nodes: Vec<NodeReport> = of_masters.into_iter().chain(of_workers).collect();
             problems.extend(nodes.iter().filter_map(|node| node.behind(&shards)));
             problems.extend(nodes.iter().filter_map(|node| node.unreachable(&nodes)));
