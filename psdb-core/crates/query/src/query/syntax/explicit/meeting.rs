@@ -102,7 +102,7 @@ impl Writer<'_> {
             (_, Known::Text(form)) => {
                 let mut template = format!("X and ({})", form.reading("X"));
                 if let Some(Column { values, conditions }) = column {
-                    template += &format!(" if {own}s[{}] else X", conditions.len());
+                    template = format!("{template} if {own}s[{}] else X", conditions.len());
                     conditions.push(are_ordered(&format!("{values} if {own}"), &own));
                 }
                 self.write(node, &template, None);

@@ -82,8 +82,8 @@ pub(crate) struct Explicit {
 impl Explicit {
     /// The parameters that the lambda uses, with the names that they have in its new text.
     pub(crate) fn parameters(&self, mut used: Vec<Named>) -> Vec<Named> {
-        for renaming in &self.renamed {
-            used.iter_mut().for_each(|(name, _)| _ = renaming.declare(name));
+        for (name, _) in &mut used {
+            self.renamed.iter().any(|renaming| renaming.declare(name));
         }
         in_order(used)
     }
