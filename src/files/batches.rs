@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use crate::Error;
 use crate::env::lock::{Mutex, rank};
-use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
 use super::bson::BsonDocuments;
@@ -36,6 +35,7 @@ use super::document_reader::{DocumentReader, FileRecord};
 use super::format::FileFormat;
 use super::import::ImportOptions;
 use super::json::JsonDocuments;
+use super::room::{ImportRoom, SourceCopy};
 use super::sorted::{PART_BYTES, SortedDocuments};
 use super::source::{self, Remarks, SourceContent};
 use super::window::ReadWindow;
@@ -51,8 +51,6 @@ const LATER_BATCH_DOCUMENTS: usize = 8_000;
 const BATCH_BYTES: usize = 4 << 20;
 /// How long the documents of a live pipe wait until they are stored.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The part of a copied pipe that is kept in memory.
-const COPY_BYTES: usize = 64 << 20;
 
 /// Where documents come from.
 pub(crate) enum ImportInput {
@@ -176,7 +174,7 @@ pub(crate) struct DocumentBatches {
 pub(crate) fn batches(
     input: ImportInput,
     options: ImportOptions,
-    remarks: Remarks,
+    (remarks, room): (Remarks, ImportRoom),
 ) -> DocumentBatches {
     let (sender, receiver) = mpsc::channel(1);
     let live = matches!(input, ImportInput::Pipe(_)).then(SharedBatch::default);
@@ -184,7 +182,7 @@ pub(crate) fn batches(
         live.clone().map_or_else(|| Filling::Own(DocumentBatch::default()), Filling::Shared);
     std::thread::spawn(move || {
         // Without an error, the end of this thread would look like the end of the input.
-        let read = || read_all(input, options, &remarks, &mut filling, &sender);
+        let read = || read_all(input, options, (&remarks, room), &mut filling, &sender);
         let read = catch_unwind(AssertUnwindSafe(read))
             .unwrap_or_else(|_| Err(io::Error::other("its reader has panicked")));
 
@@ -238,12 +236,12 @@ impl DocumentBatches {
 fn read_all(
     input: ImportInput,
     options: ImportOptions,
-    remarks: &Remarks,
+    (remarks, room): (&Remarks, ImportRoom),
     filling: &mut Filling,
     sender: &mpsc::Sender<io::Result<DocumentBatch>>,
 ) -> io::Result<()> {
     let ImportOptions { skip: mut left_to_skip, sort, .. } = options;
-    let (mut records, collections) = open(input, options, remarks)?;
+    let (mut records, collections) = open(input, options, remarks, room)?;
     if matches!(records, DocumentReader::Refused(_)) {
         // The reason is no document that could be skipped.
         left_to_skip = 0;
@@ -289,6 +287,7 @@ fn open(
     input: ImportInput,
     options: ImportOptions,
     remarks: &Remarks,
+    room: ImportRoom,
 ) -> io::Result<(DocumentReader, Vec<Collection>)> {
     let encoding = options.known_encoding().map_err(io::Error::other)?;
     let ImportOptions { format, csv, features, path, sheet, keep_metadata, .. } = options;
@@ -325,7 +324,7 @@ fn open(
         }
         ImportInput::Pipe(pipe) if is_csv => {
             let copy = PipeCopy::default();
-            *copy.lock() = Some(SpooledTempFile::new(COPY_BYTES));
+            *copy.lock() = Some(room.copy());
             again = Again::Copy(copy.clone());
             Box::new(Copied { source: pipe, copy })
         }
@@ -341,7 +340,8 @@ fn open(
         SourceContent::Workbook => {
             again.stop();
             let file = if let Again::File(file) = again { Some(file) } else { None };
-            let reader = SheetReader { sheet, options: csv, converter, remarks: remarks.clone() };
+            let remarks = remarks.clone();
+            let reader = SheetReader { sheet, options: csv, converter, remarks, room };
             Ok((DocumentReader::Sheet(reader.start(opened.reader, file)), Vec::new()))
         }
         SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
@@ -417,7 +417,7 @@ enum Again {
 }
 
 /// What was read of a pipe; `None` if it is not needed.
-type PipeCopy = Arc<Mutex<Option<SpooledTempFile>, rank::ImportCopy>>;
+type PipeCopy = Arc<Mutex<Option<SourceCopy>, rank::ImportCopy>>;
 
 impl Again {
     /// Returns to the first byte.
@@ -428,9 +428,8 @@ impl Again {
                 Ok(Box::new(file))
             }
             Again::Copy(copy) => {
-                let mut file = copy.lock().take().unwrap_or_else(|| SpooledTempFile::new(0));
-                file.rewind()?;
-                Ok(Box::new(file))
+                let Some(copy) = copy.lock().take() else { return Again::None.start() };
+                Ok(Box::new(copy))
             }
             Again::None => Ok(Box::new(io::empty())),
         }
@@ -470,10 +469,9 @@ mod tests {
     use super::{DocumentBatch, DocumentBatches, ImportInput, ImportOptions, batches};
     use crate::files::csv::{ColumnType, CsvOptions};
     use crate::files::format::FileFormat;
-    use crate::files::source::Remarks;
 
     fn start(source: impl Read + Send + 'static, options: ImportOptions) -> DocumentBatches {
-        batches(ImportInput::Pipe(Box::new(source)), options, Remarks::default())
+        batches(ImportInput::Pipe(Box::new(source)), options, Default::default())
     }
 
     async fn all(mut batches: DocumentBatches) -> Vec<DocumentBatch> {

@@ -64,6 +64,7 @@ mod format;
 mod import;
 mod json;
 mod non_finite;
+mod room;
 mod sorted;
 mod source;
 mod window;
@@ -81,3 +82,5 @@ pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict,
 };
+#[doc(hidden)]
+pub use room::ImportRoom;

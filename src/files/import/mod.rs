@@ -29,6 +29,7 @@ pub use report::{FailedDocument, ImportError, ImportEvent, ImportSummary};
 
 use super::FileError;
 use super::batches::{DocumentBatch, DocumentBatches, ImportInput, batches};
+use super::room::ImportRoom;
 use super::source::Remarks;
 use crate::Client;
 use databases::ImportDatabases;
@@ -81,6 +82,7 @@ pub struct Import<'a> {
     on_event: OnEvent<'a>,
     stop: StopSignal<'a>,
     only_documents: bool,
+    room: ImportRoom,
 }
 
 enum Source {
@@ -109,6 +111,7 @@ impl<'a> Import<'a> {
             on_event: Box::new(drop),
             stop,
             only_documents: false,
+            room: ImportRoom::default(),
         }
     }
 
@@ -138,6 +141,12 @@ impl<'a> Import<'a> {
         Import { only_documents: true, ..self }
     }
 
+    /// Shares memory and disk with the other imports of a node.
+    #[doc(hidden)]
+    pub fn within(self, room: ImportRoom) -> Import<'a> {
+        Import { room, ..self }
+    }
+
     /// Stores the documents in `database`, which must exist. A dump of MongoDB that names its
     /// collections needs none: each becomes a database, with its indexes.
     ///
@@ -151,7 +160,7 @@ impl<'a> Import<'a> {
         client: &Client,
         database: Option<&str>,
     ) -> Result<ImportSummary, ImportError> {
-        let Import { source, options, on_event, mut stop, only_documents } = self;
+        let Import { source, options, on_event, mut stop, only_documents, room } = self;
         let mut report = ImportTally::new(on_event);
         let work = async {
             let (input, options) = stop.or(source.open(&options)).await?;
@@ -161,7 +170,7 @@ impl<'a> Import<'a> {
             }
 
             let mut databases = ImportDatabases::new(client, database, only_documents);
-            let reader = Reader::start(input, options.clone(), &mut report);
+            let reader = Reader::start(input, options.clone(), room, &mut report);
             let stored = store_all(reader, &options, &mut databases, &mut stop, &mut report).await;
             if stored.is_err() {
                 databases.note_unfinished(&mut report);
@@ -189,12 +198,12 @@ impl<'a> Import<'a> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn dry_run(self) -> Result<ImportSummary, ImportError> {
-        let Import { source, options, on_event, mut stop, .. } = self;
+        let Import { source, options, on_event, mut stop, room, .. } = self;
         let mut report = ImportTally::new(on_event);
         let mut survey = FieldSurvey::default();
         let work = async {
             let (input, options) = stop.or(source.open(&options)).await?;
-            let mut reader = Reader::start(input, options, &mut report);
+            let mut reader = Reader::start(input, options, room, &mut report);
             while let Some(batch) = stop.or(reader.next(&mut report)).await? {
                 batch.documents.iter().for_each(|document| survey.add(document));
                 report.count_read(batch);
@@ -287,12 +296,17 @@ impl Drop for Reader {
 }
 
 impl Reader {
-    fn start(input: ImportInput, options: ImportOptions, report: &mut ImportTally<'_>) -> Reader {
+    fn start(
+        input: ImportInput,
+        options: ImportOptions,
+        room: ImportRoom,
+        report: &mut ImportTally<'_>,
+    ) -> Reader {
         if options.sort {
             report.send(ImportEvent::Sorting);
         }
         let remarks = Remarks::default();
-        Reader { batches: batches(input, options, remarks.clone()), remarks }
+        Reader { batches: batches(input, options, (remarks.clone(), room)), remarks }
     }
 
     async fn next(

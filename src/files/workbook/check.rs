@@ -3,7 +3,7 @@
 //! calamine keeps all shared strings and styles in memory, has no limits, and stops before the
 //! checksum of a part. So each part is decompressed once, and what calamine would keep is added up.
 //!
-//! Invariant: a workbook that passes is undamaged, and can be read in about [`MAX_HELD_BYTES`].
+//! Invariant: a workbook that passes is undamaged, and can be read in about that much memory.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -13,8 +13,6 @@ use zip::ZipArchive;
 
 use super::{damaged, refusal};
 
-/// The most memory for shared strings, styles, names and merged cells.
-pub(super) const MAX_HELD_BYTES: u64 = 512 << 20;
 /// The longest XML of a cell, a shared string, or a tag.
 const MAX_ITEM_BYTES: u64 = 16 << 20;
 /// The longest list of parts.
@@ -25,8 +23,8 @@ const MAX_OPEN_BYTES: usize = 1 << 20;
 const MAX_RATIO: u64 = 200;
 const SMALL_BYTES: u64 = 256 << 20;
 
-/// Checks a workbook, for which calamine may keep `max_held` bytes.
-pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<()> {
+/// Checks a workbook, for which calamine may keep `max_held` bytes. Returns how many it will keep.
+pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<u64> {
     let size = file.seek(SeekFrom::End(0))?;
     let left = Cell::new(MAX_LIST_BYTES);
     let mut zip = ZipArchive::new(Limited { file, left: &left }).map_err(|error| {
@@ -65,7 +63,7 @@ pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<()>
             return Err(damaged("a part is longer than it says"));
         }
     }
-    Ok(())
+    Ok(held.total_bytes())
 }
 
 /// What calamine would keep in memory.
@@ -80,6 +78,10 @@ struct Held {
 }
 
 impl Held {
+    fn total_bytes(&self) -> u64 {
+        self.bytes + self.copies * 2 * self.longest
+    }
+
     /// Adds a part. It is read as far as it is XML, because calamine reads no further.
     fn add(&mut self, part: impl Read) -> io::Result<()> {
         let mut xml = quick_xml::Reader::from_reader(BufReader::new(part).take(MAX_ITEM_BYTES));
@@ -127,7 +129,7 @@ impl Held {
                 Ok(_) => {}
             }
 
-            if self.bytes + self.copies * 2 * self.longest > self.max {
+            if self.total_bytes() > self.max {
                 let limit = self.max >> 20;
                 return Err(too_much(&format!(
                     "its strings and styles need more than {limit} MiB"

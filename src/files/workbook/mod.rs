@@ -21,21 +21,19 @@ use std::io::{self, BufReader, Read, Seek};
 use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use tempfile::SpooledTempFile;
-
 use super::FileError;
 use super::csv::CsvOptions;
 use super::document::Converter;
 use super::document_reader::FileRecord;
+use super::room::{ImportRoom, WORKBOOK_BYTES};
 use super::source::Remarks;
 use sheet::Sheet;
 use table::SheetTable;
 
 /// How a zip archive begins.
 pub(super) const MAGIC: &[u8; 4] = b"PK\x03\x04";
-/// The largest workbook that is copied from a pipe, and the part of it that is kept in memory.
+/// The largest workbook that is copied from a pipe.
 const MAX_COPY_BYTES: u64 = 1 << 30;
-const COPY_MEMORY_BYTES: usize = 16 << 20;
 /// A group of documents ends with this many bytes.
 const GROUP_BYTES: usize = 256 << 10;
 
@@ -49,6 +47,7 @@ pub(crate) struct SheetReader {
     pub(crate) options: CsvOptions,
     pub(crate) converter: Converter,
     pub(crate) remarks: Remarks,
+    pub(crate) room: ImportRoom,
 }
 
 /// The documents of a sheet.
@@ -82,7 +81,7 @@ impl SheetReader {
             return self.read(BufReader::new(file), sender);
         }
 
-        let mut copy = SpooledTempFile::new(COPY_MEMORY_BYTES);
+        let mut copy = self.room.copy();
         if io::copy(&mut bytes.take(MAX_COPY_BYTES + 1), &mut copy)? > MAX_COPY_BYTES {
             let limit = MAX_COPY_BYTES >> 20;
             return Err(refusal(format!("it has more than {limit} MiB; save it as a file first")));
@@ -91,7 +90,7 @@ impl SheetReader {
     }
 
     fn read(mut self, mut file: impl Read + Seek, sender: &SyncSender<Group>) -> io::Result<()> {
-        check::check(&mut file, check::MAX_HELD_BYTES)?;
+        let _held = self.room.for_workbook(check::check(&mut file, WORKBOOK_BYTES)?)?;
         file.rewind()?;
         let mut sheet = Sheet::open(file, self.sheet.as_deref(), &self.remarks)?;
         let Some(mut table) = SheetTable::survey(&mut sheet, &self.options, &self.remarks)? else {

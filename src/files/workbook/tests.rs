@@ -8,6 +8,7 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
 use super::{SheetReader, check};
+use crate::files::ImportRoom;
 use crate::files::csv::{ColumnType, CsvOptions, Header};
 use crate::files::document::Converter;
 use crate::files::source::Remarks;
@@ -86,8 +87,13 @@ fn read_with(
     options: CsvOptions,
 ) -> Result<(Vec<String>, Vec<String>), String> {
     let (sheet, remarks) = (sheet.map(str::to_owned), Remarks::default());
-    let reader =
-        SheetReader { sheet, options, converter: Converter::default(), remarks: remarks.clone() };
+    let reader = SheetReader {
+        sheet,
+        options,
+        converter: Converter::default(),
+        remarks: remarks.clone(),
+        room: ImportRoom::default(),
+    };
     let mut documents = reader.start(Box::new(Cursor::new(bytes.to_vec())), None);
     let mut all = Vec::new();
     while let Some(record) = documents.next_record().map_err(|error| error.to_string())? {

@@ -166,10 +166,15 @@ impl TemporaryFile {
         Ok(offset)
     }
 
+    /// Fills `bytes` with some that were appended.
+    pub fn read_at(&self, bytes: &mut [u8], offset: u64) -> Result<()> {
+        self.file.read_exact_at(bytes, offset).map_err(|error| failed(&self.directory, &error))
+    }
+
     /// Reads bytes that were appended, and checks them against their checksum.
     pub fn read(&self, offset: u64, len: usize, checksum: u32) -> Result<Vec<u8>> {
         let mut bytes = vec![0; len];
-        self.file.read_exact_at(&mut bytes, offset).map_err(|it| failed(&self.directory, &it))?;
+        self.read_at(&mut bytes, offset)?;
         if crc32fast::hash(&bytes) != checksum {
             return Err(failed(&self.directory, &io::Error::other("a temporary file is damaged")));
         }

@@ -1,0 +1,153 @@
+//! The memory and the disk that the imports of a node share.
+//!
+//! A source that has to be read twice, or from its end, is copied. The copy spills like a large
+//! sort: into the node's directory, within its limit, and not into the reserve of the disk.
+
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::FileError;
+use crate::Error;
+use crate::env::{Env, TemporaryFile};
+
+/// The most memory for the shared strings, styles, names and merged cells of all workbooks.
+pub(super) const WORKBOOK_BYTES: u64 = 512 << 20;
+/// The part of a copy that is kept in memory.
+const MEMORY_BYTES: usize = 16 << 20;
+
+/// What imports may use together. Clones share it.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct ImportRoom {
+    env: Env,
+    workbooks: Arc<Semaphore>,
+}
+
+impl Default for ImportRoom {
+    fn default() -> ImportRoom {
+        ImportRoom::of(Env::real())
+    }
+}
+
+impl ImportRoom {
+    /// The room of the node that has this environment.
+    pub fn of(env: Env) -> ImportRoom {
+        ImportRoom { env, workbooks: Arc::new(Semaphore::new(WORKBOOK_BYTES as usize)) }
+    }
+
+    pub(super) fn copy(&self) -> SourceCopy {
+        SourceCopy { env: self.env.clone(), first: Vec::new(), rest: None, len: 0, position: 0 }
+    }
+
+    /// Takes the memory of a workbook, until the result is dropped.
+    pub(super) fn for_workbook(&self, bytes: u64) -> io::Result<OwnedSemaphorePermit> {
+        let taken = self.workbooks.clone().try_acquire_many_owned(bytes.min(WORKBOOK_BYTES) as u32);
+        taken.map_err(|_| {
+            let waiting = bytes + WORKBOOK_BYTES - self.workbooks.available_permits() as u64;
+            let what = "this node (bytes of workbooks)".into();
+            failed(Error::Overloaded { what, waiting, limit: WORKBOOK_BYTES })
+        })
+    }
+}
+
+/// The bytes of a source. Writes go to the end, and reads begin at the start.
+pub(super) struct SourceCopy {
+    env: Env,
+    first: Vec<u8>,
+    rest: Option<TemporaryFile>,
+    len: u64,
+    position: u64,
+}
+
+impl Write for SourceCopy {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match &self.rest {
+            Some(file) => _ = file.append(bytes).map_err(failed)?,
+            None if self.first.len() + bytes.len() <= MEMORY_BYTES => self.first.extend(bytes),
+            None => {
+                self.rest = Some(self.env.temporary_file().map_err(failed)?);
+                return self.write(bytes);
+            }
+        }
+        self.len += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Read for SourceCopy {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = match (self.position.checked_sub(self.first.len() as u64), &self.rest) {
+            (None, _) => (&self.first[self.position as usize..]).read(buffer)?,
+            (Some(offset), Some(file)) if self.position < self.len => {
+                let read = (self.len - self.position).min(buffer.len() as u64) as usize;
+                file.read_at(&mut buffer[..read], offset).map_err(failed)?;
+                read
+            }
+            _ => 0,
+        };
+        self.position += read as u64;
+        Ok(read)
+    }
+}
+
+impl Seek for SourceCopy {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::End(distance) => self.len.checked_add_signed(distance),
+            SeekFrom::Current(distance) => self.position.checked_add_signed(distance),
+        };
+        self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.position)
+    }
+}
+
+fn failed(error: Error) -> io::Error {
+    io::Error::other(FileError::Database(error))
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a copy has its bytes, and that imports stay within their room together.
+
+    use super::*;
+    use crate::env::SpillLimits;
+
+    #[test]
+    fn copies_spill_within_the_limit_of_their_node() {
+        let env = Env::memory();
+        env.set_spill_limits(SpillLimits { disk_bytes: 3 << 20, ..SpillLimits::default() });
+        let room = ImportRoom::of(env.clone());
+        let bytes: Vec<u8> = (0..MEMORY_BYTES + (2 << 20)).map(|at| (at % 251) as u8).collect();
+        let fill =
+            |copy: &mut SourceCopy| bytes.chunks(70_000).try_for_each(|it| copy.write_all(it));
+
+        let mut copy = room.copy();
+        fill(&mut copy).expect("there is room");
+        let refused = fill(&mut room.copy()).expect_err("the first one has most of it");
+        assert!(refused.to_string().contains("--spill-disk-bytes"), "{refused}");
+
+        let mut read = Vec::new();
+        copy.read_to_end(&mut read).expect("reads");
+        copy.seek(SeekFrom::End(-5)).expect("seeks");
+        copy.read_to_end(&mut read).expect("reads");
+        assert!(read == [&bytes, &bytes[bytes.len() - 5..]].concat());
+        drop(copy);
+        assert_eq!(env.spilled_bytes(), 0);
+    }
+
+    #[test]
+    fn workbooks_share_their_memory() {
+        let room = ImportRoom::default();
+        let first = room.for_workbook(WORKBOOK_BYTES - 10).expect("there is room");
+        assert!(room.for_workbook(10).is_ok() && room.for_workbook(11).is_err());
+        drop(first);
+        assert!(room.for_workbook(WORKBOOK_BYTES).is_ok());
+    }
+}
