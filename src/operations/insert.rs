@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb_core::client::{Inserted, NamedRequest};
+use psdb_core::client::{Inserted, NamedRequest, Updated};
 use psdb_core::codec::EncodedDocument;
-use psdb_core::{Database, DocumentId, Error, Limits, Outcome, Result};
+use psdb_core::{Database, Document, DocumentId, Error, Limits, Outcome, Result};
 
 use super::Documents;
 
@@ -47,6 +47,17 @@ impl Documents {
         let id = id.unwrap_or_else(|| key.text.as_str().into());
         let mut results = database.insert_encoded(vec![(Some(id), body)]).await?;
         results.pop().unwrap_or_else(|| Err(missing()))
+    }
+
+    /// As [`Documents::insert`], and also returns the document as it is stored.
+    pub async fn insert_returning(&self, json: &str) -> Result<(Inserted, Option<Document>)> {
+        let (id, _fields) = encode(json.as_bytes())?;
+        let database = self.inserting(id.is_some());
+        let id = id.or_else(|| self.key.as_ref().map(|key| key.text.as_str().into()));
+        let id = id.unwrap_or_else(|| database.generate_id());
+        let write = database.replace_one_json(&id, json).if_missing().returning_new();
+        let (Updated { version, shard, term, index, .. }, document) = write.with_receipt().await?;
+        Ok((Inserted { id, version, shard, term, index }, document))
     }
 
     /// Inserts JSON objects. Each succeeds or fails by itself, also one that is not valid. Under a

@@ -29,6 +29,7 @@ pub fn from_inserted(inserted: &Inserted) -> v1::InsertDocumentResponse {
             index: inserted.index.0,
             version: inserted.version,
         }),
+        document: None,
     }
 }
 
@@ -50,6 +51,13 @@ pub fn from_result(result: &Result<Inserted>) -> v1::InsertDocumentsResult {
         Err(error) => Outcome::Error(from_error(error)),
     };
     v1::InsertDocumentsResult { result: Some(result) }
+}
+
+/// The answer with these results.
+pub fn with_results(results: Vec<v1::InsertDocumentsResult>) -> v1::InsertDocumentsResponse {
+    use v1::insert_documents_result::Result as Outcome;
+    let failed = results.iter().filter(|it| matches!(it.result, Some(Outcome::Error(_)))).count();
+    v1::InsertDocumentsResponse { results, failed: failed as u64 }
 }
 
 /// Shortens an answer to [`ACCEPTED_BYTES`]: removes parts of all results, the least important part
@@ -119,7 +127,8 @@ mod tests {
 
     fn inserted(id: &str) -> Outcome {
         let receipt = v1::WriteReceipt { shard: 9, term: 300, index: 70_000, version: 1 };
-        Outcome::Inserted(v1::InsertDocumentResponse { id: id.into(), receipt: Some(receipt) })
+        let (id, receipt) = (id.into(), Some(receipt));
+        Outcome::Inserted(v1::InsertDocumentResponse { id, receipt, document: None })
     }
 
     fn refused() -> Outcome {
@@ -130,7 +139,7 @@ mod tests {
     fn fitted(count: usize, result: &Outcome) -> (v1::InsertDocumentsResponse, [Outcome; 2]) {
         let results = std::iter::repeat_n(result.clone(), count - 1).chain([refused()]);
         let results = results.map(|result| v1::InsertDocumentsResult { result: Some(result) });
-        let mut answer = v1::InsertDocumentsResponse { results: results.collect() };
+        let mut answer = with_results(results.collect());
         fit(&mut answer);
         assert!(answer.encoded_len() <= ACCEPTED_BYTES, "{count}: {}", answer.encoded_len());
         assert_eq!(answer.results.len(), count);
@@ -145,7 +154,7 @@ mod tests {
         let whole = inserted(id);
         assert_eq!(fitted(70_000, &whole).1, [whole.clone(), refused()]);
 
-        let without_receipt = v1::InsertDocumentResponse { id: id.into(), receipt: None };
+        let without_receipt = v1::InsertDocumentResponse { id: id.into(), ..Default::default() };
         let (_, ends) = fitted(90_000, &whole);
         assert_eq!(ends, [Outcome::Inserted(without_receipt), refused()]);
 

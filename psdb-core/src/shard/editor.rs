@@ -119,7 +119,12 @@ impl Editor {
             }
             _ => {}
         }
-        conditions.iter().try_for_each(|condition| holds(condition, stored.as_ref()).map(drop))?;
+        for condition in conditions {
+            // Of the conditions of callers, only `Absent` has no refusal of its own.
+            if !holds(condition, stored.as_ref())? {
+                return Err(Error::DocumentExists { id: id.clone() });
+            }
+        }
         match stored {
             Some(stored) => self.change(stored, meter),
             None => self.insert(id, meter),

@@ -15,7 +15,15 @@ pub(super) async fn insert(
     documents: Documents,
     request: v1::InsertDocumentRequest,
 ) -> Result<v1::InsertDocumentResponse> {
-    Ok(from_inserted(&documents.insert(text(&request.document)?).await?))
+    let json = text(&request.document)?;
+    if returned(request.returned)? != Returned::New {
+        return Ok(from_inserted(&documents.insert(json).await?));
+    }
+    let (inserted, document) = documents.insert_returning(json).await?;
+    Ok(v1::InsertDocumentResponse {
+        document: Some(from_found(document)),
+        ..from_inserted(&inserted)
+    })
 }
 
 pub(super) async fn upsert_by(
@@ -23,7 +31,7 @@ pub(super) async fn upsert_by(
     request: v1::UpsertDocumentByIndexRequest,
 ) -> Result<v1::UpsertDocumentByIndexResponse> {
     let written = documents.upsert_by(&request.index, text(&request.document)?).await?;
-    let v1::InsertDocumentResponse { id, receipt } = from_inserted(&written);
+    let v1::InsertDocumentResponse { id, receipt, .. } = from_inserted(&written);
     Ok(v1::UpsertDocumentByIndexResponse { id, receipt })
 }
 
@@ -122,17 +130,26 @@ fn one(
     edit: Edit,
     if_version: Option<u64>,
     if_created_at: Option<String>,
-    returned: i32,
+    document: i32,
 ) -> Result<WriteSpec> {
-    let refused = |reason: String| Error::InvalidRequest { reason };
     let if_created_at = if_created_at.map(|text| time("if_created_at", &text)).transpose()?;
-    let returned = match v1::ReturnedDocument::try_from(returned) {
-        Ok(v1::ReturnedDocument::Unspecified) => Returned::Nothing,
-        Ok(v1::ReturnedDocument::Old) => Returned::Old,
-        Ok(v1::ReturnedDocument::New) => Returned::New,
-        Err(_) => return Err(refused(format!("returned has the unknown value {returned}"))),
-    };
-    Ok(WriteSpec { if_version, if_created_at, returned, ..WriteSpec::new(edit) })
+    Ok(WriteSpec {
+        if_version,
+        if_created_at,
+        returned: returned(document)?,
+        ..WriteSpec::new(edit)
+    })
+}
+
+fn returned(number: i32) -> Result<Returned> {
+    match v1::ReturnedDocument::try_from(number) {
+        Ok(v1::ReturnedDocument::Unspecified) => Ok(Returned::Nothing),
+        Ok(v1::ReturnedDocument::Old) => Ok(Returned::Old),
+        Ok(v1::ReturnedDocument::New) => Ok(Returned::New),
+        Err(_) => Err(Error::InvalidRequest {
+            reason: format!("returned has the unknown value {number}"),
+        }),
+    }
 }
 
 /// Reads the time in the field `name`.

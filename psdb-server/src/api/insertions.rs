@@ -3,8 +3,8 @@
 //! The documents of one message are written together. The next message is read only when they are
 //! written, so HTTP/2 slows down a sender that is faster than the disks.
 //!
-//! Invariant: an answer is short enough for clients that accept at most 4 MiB. If a client refused
-//! it, the client would not know that its documents are stored.
+//! Invariant: an answer of gRPC is short enough for clients that accept at most 4 MiB. If a client
+//! refused it, the client would not know that its documents are stored.
 //!
 //! **Not supported:** a stream that is atomic as a whole, outside of a transaction. Documents stay
 //! if a later message fails.
@@ -28,6 +28,10 @@ use super::streams::MessageStream;
 /// of them are errors.
 const ANSWER_RESULTS: usize = 1_000;
 
+/// Marks a request whose caller accepts an answer of any length.
+#[derive(Clone, Copy)]
+pub(crate) struct WholeAnswer;
+
 /// A stream of documents to insert, message by message.
 pub(super) struct Insertions {
     api: Api,
@@ -41,6 +45,7 @@ pub(super) struct Insertions {
     inserted: u64,
     /// Whether the outcome of at least one further document is unknown.
     has_unknown: bool,
+    is_answer_whole: bool,
 }
 
 impl Insertions {
@@ -54,6 +59,7 @@ impl Insertions {
         Insertions {
             api: api.clone(),
             permit,
+            is_answer_whole: request.extensions().get::<WholeAnswer>().is_some(),
             requests: request.into_inner(),
             database: String::new(),
             transaction: None,
@@ -64,11 +70,14 @@ impl Insertions {
 
     /// Inserts all documents, and answers at the end.
     pub(super) async fn answer_once(mut self) -> Result<v1::InsertDocumentsResponse, Status> {
-        let mut answer = v1::InsertDocumentsResponse::default();
-        while let Some(results) = self.next(FITTING_RESULTS - answer.results.len()).await? {
-            answer.results.extend(results);
+        let mut all = Vec::new();
+        while let Some(results) = self.next(FITTING_RESULTS - all.len()).await? {
+            all.extend(results);
         }
-        document::fit(&mut answer);
+        let mut answer = document::with_results(all);
+        if !self.is_answer_whole {
+            document::fit(&mut answer);
+        }
         Ok(answer)
     }
 
@@ -84,8 +93,7 @@ impl Insertions {
                     Err(status) => return Some((Err(status), None)),
                 }
             }
-            let results_of_one = results.by_ref().take(ANSWER_RESULTS).collect();
-            let answer = v1::InsertDocumentsResponse { results: results_of_one };
+            let answer = document::with_results(results.by_ref().take(ANSWER_RESULTS).collect());
             Some((Ok(answer), Some((stream, results))))
         }))
     }

@@ -36,6 +36,8 @@ mod steps;
 mod streams;
 mod transactions;
 
+pub(crate) use insertions::WholeAnswer;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,6 +91,7 @@ pub(crate) struct Api {
     readiness: health::Readiness,
     transactions: OpenTransactions,
     imports: files::FileTurns,
+    import_room: psdb::files::ImportRoom,
     exports: files::FileTurns,
     /// The cluster in this process, if it may have faults.
     dev: Option<Arc<dyn console::Faults>>,
@@ -105,6 +108,7 @@ impl Api {
         stopping: watch::Receiver<bool>,
     ) -> Api {
         let node: Arc<str> = node.into();
+        let import_room = psdb::files::ImportRoom::of(env.clone());
         let transactions = OpenTransactions::start(env, node.clone());
         Api {
             client,
@@ -114,6 +118,7 @@ impl Api {
             readiness: health::Readiness::default(),
             transactions,
             imports: files::FileTurns::default(),
+            import_room,
             exports: files::FileTurns::default(),
             dev: None,
             is_remote: false,

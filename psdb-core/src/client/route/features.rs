@@ -44,6 +44,15 @@ impl RouterCore {
         asking.await.unwrap_or(false)
     }
 
+    /// Fails unless all nodes have a feature.
+    pub(crate) async fn require(&self, feature: Feature, deadline: Instant) -> Result<()> {
+        if self.supports(GroupId::METADATA, feature, deadline).await? {
+            return Ok(());
+        }
+        let reason = "the upgrade of all nodes to this release is not finished".into();
+        Err(Error::NotReady { what: feature.what().into(), reason })
+    }
+
     /// Whether a group is known to have a feature. No node is asked.
     pub(super) fn is_known_to_have(&self, group: GroupId, feature: Feature) -> bool {
         self.levels.0.lock().get(&group).is_some_and(|level| feature.exists_at(*level))

@@ -19,7 +19,7 @@ use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
 use crate::query::{Arguments, Bindings};
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
+use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
 
 impl Patch {
     /// The patch as the leader of a shard needs it. `id` is the document's id, if it is known.
@@ -42,6 +42,7 @@ pub(crate) enum Change {
 struct Required {
     version: Option<u64>,
     created_at: Option<Timestamp>,
+    is_missing: bool,
 }
 
 impl Required {
@@ -62,10 +63,8 @@ impl Required {
 
     /// The conditions besides the version.
     fn conditions(&self, id: &DocumentId) -> Vec<Expected> {
-        self.created_at
-            .map(|time| Expected::CreatedAt { id: id.clone(), time })
-            .into_iter()
-            .collect()
+        let created = self.created_at.map(|time| Expected::CreatedAt { id: id.clone(), time });
+        created.into_iter().chain(self.is_missing.then(|| Expected::Absent(id.clone()))).collect()
     }
 }
 
@@ -134,6 +133,13 @@ impl<T> WriteOne<T> {
     pub fn if_created_at(mut self, time: Timestamp) -> Self {
         self.required.created_at = Some(time);
         self
+    }
+
+    /// As [`WriteOne::upsert`], but fails with [`Error::DocumentExists`] if the id is taken.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn if_missing(mut self) -> Self {
+        self.required.is_missing = true;
+        self.upsert()
     }
 
     /// Inserts the document if there is none with this id. A lambda then gets a document that only
@@ -246,6 +252,10 @@ impl WriteOne {
                 [None, None, change.edit.lambda_mut()],
                 router.env().now(),
             )?;
+            if required.is_missing {
+                let deadline = router.deadline(database.timeout());
+                router.require(Feature::MissingDocuments, deadline).await?;
+            }
             let conditions = &required.conditions(&id);
             let changed = database.change_by_id(&id, (&change, &bindings), conditions).await?;
             Ok((database, changed))

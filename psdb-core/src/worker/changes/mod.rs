@@ -365,9 +365,13 @@ fn stopped(shard: ShardId) -> Error {
 /// Checks a change as far as this is possible without the documents.
 fn check(request: &ChangeRequest) -> Result<(), ProposeError> {
     let ChangeRequest { change, conditions, .. } = request;
-    let is_of_target = |condition: &Expected| matches!((condition, &change.target), (Expected::CreatedAt { id, .. }, Target::Id(target)) if id == target);
+    let is_of_target = |condition: &Expected| {
+        matches!(condition, Expected::CreatedAt { .. } | Expected::Absent(_))
+            && matches!(&change.target, Target::Id(target) if condition.id() == target)
+    };
     if !conditions.iter().all(is_of_target) {
-        let reason = "a change can only require the time of creation of its own document".into();
+        let reason =
+            "a change can only require when its own document was created, if at all".into();
         return Err(Error::InvalidRequest { reason }.into());
     }
     if let Target::Id(id) = &change.target {

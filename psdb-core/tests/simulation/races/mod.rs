@@ -132,6 +132,9 @@ impl Race {
                 assert_eq!(done.matched, done.modified, "update_many has given up on {id}");
                 return Ok(Answer::Changed(done.modified));
             }
+            Call::Create(life) => {
+                database.replace_one(id, &json!({"life": life, "sum": 0})).if_missing()
+            }
             Call::Delete => database.delete_one(id),
             Call::DeleteFirst => database.delete_one(id).if_created_at(self.first.created_at()),
             Call::WriteBack => database.replace_one(id, &self.first),
@@ -187,7 +190,7 @@ fn draw_calls(draw: &Draw) -> Vec<(Call, Duration)> {
         let many = draw.one_of(&[Call::AddMany, Call::DeleteMany]);
         let one = draw.one_of(&[Call::Add, Call::AddIf(1), Call::WriteBack]);
         let delete = draw.one_of(&[Call::Delete, Call::Delete, Call::DeleteFirst]);
-        (vec![many, one], vec![delete, Call::Insert(10), Call::Insert(100)])
+        (vec![many, one], vec![delete, Call::Insert(10), Call::Create(100)])
     } else {
         // Changes are refused because of others in their round, which may never be written.
         let refused = draw.one_of(&[Call::AddIf(1), Call::AddIf(2), Call::AddOnce]);

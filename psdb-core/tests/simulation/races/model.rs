@@ -20,6 +20,8 @@ pub(super) enum Call {
     Get,
     /// Inserts a document with this life.
     Insert(u64),
+    /// The same as a change that requires a missing document.
+    Create(u64),
     Delete,
     /// Deletes with `if_created_at` of the first document.
     DeleteFirst,
@@ -87,7 +89,7 @@ fn inserted(life: u64) -> Content {
 fn without_document(call: Call) -> (Answer, Option<Content>) {
     match call {
         Call::Get => (Answer::Found(None), None),
-        Call::Insert(life) => (Answer::Written(1), Some(inserted(life))),
+        Call::Insert(life) | Call::Create(life) => (Answer::Written(1), Some(inserted(life))),
         Call::DeleteMany | Call::AddMany => (Answer::Changed(0), None),
         _ => (Answer::NotFound, None),
     }
@@ -103,7 +105,7 @@ fn with_document(content: Content, call: Call) -> (Answer, Option<Content>) {
 
     match call {
         Call::Get => (Answer::Found(same), same),
-        Call::Insert(_) => (Answer::Exists, same),
+        Call::Insert(_) | Call::Create(_) => (Answer::Exists, same),
 
         Call::DeleteFirst | Call::WriteBack if !is_first => (Answer::Conflict(version), same),
         Call::WriteBack if version != 1 => (Answer::Conflict(version), same),

@@ -28,7 +28,7 @@ use crate::signals::stopped;
 
 /// How long a caller may send nothing before it loses its turn.
 const SENDER_TIMEOUT: Duration = Duration::from_mins(1);
-/// The largest CSV file. It may be read twice, and is then copied to the temporary directory.
+/// The largest CSV file. It may be read twice, and is then copied to a temporary file.
 const TABLE_BYTES: u64 = 4 << 30;
 /// How many failures are reported, and how many notes.
 const MAX_REPORTED: usize = 100;
@@ -54,6 +54,7 @@ pub(super) async fn begin(
     let (node, stopping) = (api.node.as_ref().into(), api.stopping.clone());
     let limit =
         if matches!(options.format, Some(Form::Csv | Form::Tsv)) { TABLE_BYTES } else { u64::MAX };
+    let room = api.import_room.clone();
     let (parts, received) = mpsc::channel(4);
     let (sender, sent) = mpsc::channel(1);
     let work = async move {
@@ -71,6 +72,7 @@ pub(super) async fn begin(
         let import = Import::from_reader(Inlet { received, part: Some(Bytes::new()) })
             .options(options)
             .only_documents()
+            .within(room)
             .on_event(|event| report.note(event))
             .stop_when(stop);
         let pump = tokio::spawn(pump(first, requests, limit, parts));
@@ -215,6 +217,7 @@ impl Report<'_> {
         let early = ended.as_ref().err();
         let summary = ended.as_ref().unwrap_or_else(|error| &error.summary);
         self.unsent.fields = summary.fields.iter().map(encode_field).collect();
+        self.unsent.failed = summary.failed;
         self.unsent.summary = Some(v1::ImportSummary {
             read: summary.read,
             inserted: summary.inserted,

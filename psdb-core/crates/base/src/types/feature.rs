@@ -52,6 +52,8 @@ pub enum Feature {
     NamedFields,
     /// A page of a feed can end at a record that its reader names.
     BoundedFeedPages,
+    /// A change can require that its document is missing.
+    MissingDocuments,
 }
 
 impl Feature {
@@ -76,7 +78,8 @@ impl Feature {
             | Feature::PolledQueues
             | Feature::ExpiryUnits
             | Feature::NamedFields
-            | Feature::BoundedFeedPages => 5,
+            | Feature::BoundedFeedPages
+            | Feature::MissingDocuments => 5,
         }
     }
 
@@ -93,6 +96,7 @@ impl Feature {
             Feature::DeletionById => "deleting a database by its id",
             Feature::DatabaseReceipts => "a receipt that belongs to a database",
             Feature::ExpiryUnits => "an expiry in seconds",
+            Feature::MissingDocuments => "an insertion that returns its document",
             _ => "this request",
         }
     }
