@@ -1,10 +1,19 @@
-// Requests to the HTTP API: credentials, errors, streams and idempotency keys.
+// Requests to the HTTP API, on top of the package in client/. The console has its own form of JSON,
+// asks for a login in the middle of a request, and lets its user decide on a retry.
 
+import {
+  PsdbError,
+  cutOff,
+  keyHeaders,
+  lines,
+  randomKey,
+  send as sendOnce,
+} from "./client/http.js";
 import { JsonNumber, parse } from "./json.js";
 import { allTabs, thisTab } from "./storage.js";
 
 /** @import { Json } from "./json.js" */
-/** @import { Failure, Results } from "./messages.js" */
+/** @import { Results } from "./messages.js" */
 
 /**
  * @typedef {object} Options
@@ -14,28 +23,13 @@ import { allTabs, thisTab } from "./storage.js";
  * @property {string | null} [token] replaces the stored credential; a 401 is then only an error
  */
 
+export { PsdbError as ApiError, cutOff, lines };
+
 /** The fields of answers that have users' values, which stay lossless. */
 const USER_VALUES = new Set(["document", "value", "result", "examples", "before", "after"]);
 
-/** @type {(error: ApiError) => Promise<boolean>} */
+/** @type {(error: PsdbError) => Promise<boolean>} */
 let authenticate = async () => false;
-
-export class ApiError extends Error {
-  /**
-   * @param {Failure} failure
-   * @param {number} status 0 without one
-   */
-  constructor(failure, status = 0) {
-    super(failure.message);
-    this.status = status;
-    this.code = failure.code;
-    this.retryable = failure.retryable;
-    this.reason = failure.reason;
-    this.outcome = failure.outcome;
-    this.field = failure.field;
-    this.column = failure.column;
-  }
-}
 
 /** A write that may have been applied. */
 export class UnknownOutcome extends Error {}
@@ -64,7 +58,7 @@ export function lastSegment(key, value) {
 }
 
 /**
- * Returns a successful response, or throws an ApiError.
+ * Returns a successful response, or throws a PsdbError.
  * @param {string} method
  * @param {string} path
  * @param {Options} options
@@ -77,27 +71,15 @@ export async function send(method, path, options = {}) {
   if (body) headers.set("Content-Type", "application/json");
 
   const text = typeof body === "object" ? JSON.stringify(body) : body;
-  const response = await fetch(path, {
-    method,
-    headers,
-    signal,
-    body: text,
-    cache: "no-store",
-  }).catch(() => {
-    throw new ApiError({ message: "PSDB does not answer. Check that it is running." });
-  });
-  if (response.ok) return response;
-
-  // The error of a proxy is not JSON.
-  const answer = await response.json().catch(() => null);
-  const failure = answer?.error?.message
-    ? answer.error
-    : { message: `The server answered with status ${response.status}.` };
-  const error = new ApiError(failure, response.status);
-  if (error.status === 401 && options.token === undefined && (await authenticate(error))) {
-    return send(method, path, options);
+  try {
+    return await sendOnce(path, { method, headers, signal, body: text, cache: "no-store" });
+  } catch (error) {
+    const needsLogin = error instanceof PsdbError && error.status === 401;
+    if (needsLogin && options.token === undefined && (await authenticate(error))) {
+      return send(method, path, options);
+    }
+    throw error;
   }
-  throw error;
 }
 
 /**
@@ -133,37 +115,12 @@ export async function collect(path, body, signal) {
 }
 
 /**
- * Returns the lines of an answer as they arrive, without empty ones. If the caller stops early, the
- * request ends.
- * @param {Response} response
- * @param {(arrived: number, unfinished: number) => void} [check] gets the lengths of each new piece
- *   and of the line that it continues, and may throw
- */
-export async function* lines(response, check) {
-  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader() ?? cutOff();
-  let unfinished = "";
-  try {
-    for (;;) {
-      const { done, value } = await reader.read().catch(cutOff);
-      if (done) return;
-      check?.(value.length, unfinished.length);
-      const pieces = value.split("\n");
-      pieces[0] = unfinished + pieces[0];
-      unfinished = pieces.pop() ?? "";
-      yield* pieces.filter(Boolean);
-    }
-  } finally {
-    reader.cancel().catch(() => {});
-  }
-}
-
-/**
  * Returns the message in a line of a stream, or throws the error in it.
  * @param {string} line
  */
 export function readLine(line) {
   const answer = message(parse(line));
-  if (answer.error) throw new ApiError(answer.error);
+  if (answer.error) throw new PsdbError(answer.error);
   return answer;
 }
 
@@ -179,31 +136,21 @@ export function writer() {
   return async (method, path, options = {}) => {
     const request = JSON.stringify([method, path, options.body, options.headers]);
     const attempt =
-      unknown?.request === request ? unknown : { request, key: uuid(), sentAt: Date.now() };
+      unknown?.request === request ? unknown : { request, key: randomKey(), sentAt: Date.now() };
 
-    /** @type {Record<string, string>} */
-    const headers = { ...options.headers, "Idempotency-Key": attempt.key };
-    if (attempt === unknown) {
-      headers["Idempotency-Age"] = String(
-        Math.max(1, Math.ceil((Date.now() - attempt.sentAt) / 1000)),
-      );
-    }
+    const age = attempt === unknown ? Date.now() - attempt.sentAt : undefined;
+    const headers = { ...options.headers, ...keyHeaders(attempt.key, age) };
 
     try {
       const answer = await call(method, path, { ...options, headers });
       unknown = undefined;
       return answer;
     } catch (error) {
-      if (error instanceof ApiError && error.outcome === "not_applied") throw error;
+      if (error instanceof PsdbError && error.outcome === "not_applied") throw error;
       unknown = attempt;
       throw new UnknownOutcome(error instanceof Error ? error.message : String(error));
     }
   };
-}
-
-/** @returns {never} */
-export function cutOff() {
-  throw new ApiError({ message: "The answer was cut off." });
 }
 
 /**
@@ -218,13 +165,4 @@ function message(value) {
   return Object.fromEntries(
     [...value].map(([key, it]) => [key, USER_VALUES.has(key) ? it : message(it)]),
   );
-}
-
-/** As crypto.randomUUID, which a page without TLS does not have. */
-function uuid() {
-  const bytes = crypto.getRandomValues(new Uint8Array(16));
-  bytes[6] = (bytes[6] & 0x0f) | 0x40;
-  bytes[8] = (bytes[8] & 0x3f) | 0x80;
-  const digits = Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
-  return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }

@@ -122,7 +122,6 @@ export function isFeedOff(error) {
  */
 export function isTemporary(error) {
   if (!(error instanceof ApiError)) return false;
-  if (!error.code) return error.status === 0 || error.status >= 500;
   return error.retryable || (error.code === "UNAUTHENTICATED" && error.status === 0);
 }
 

@@ -1,4 +1,4 @@
-// The lints of the console and its tests. Paths are relative to the root of the repository.
+// The lints of the console, the package and their tests. Paths begin at the root of the repository.
 
 import js from "@eslint/js";
 import globals from "globals";
@@ -23,5 +23,8 @@ export default [
       ],
     },
   },
-  { files: ["psdb-server/tests/console/*.js"], languageOptions: { globals: globals.node } },
+  {
+    files: ["psdb-server/tests/console/*.js", "psdb-js/tests/*.js"],
+    languageOptions: { globals: globals.node },
+  },
 ];

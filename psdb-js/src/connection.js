@@ -1,0 +1,185 @@
+// Sends requests to one of several nodes, notices silent ones, and retries.
+//
+// A request is repeated only while the caller has got nothing of its answer. A write is repeated
+// under its first idempotency key.
+
+import { PsdbError, cutOff, keyHeaders, lines, send } from "./http.js";
+import { parse, stringify } from "./json.js";
+
+/** @import { ConnectOptions } from "./index.js" */
+
+/**
+ * @typedef {object} Request
+ * @property {string} method
+ * @property {string} path
+ * @property {Record<string, unknown>} [query]
+ * @property {object} [body]
+ * @property {Record<string, string>} [headers]
+ * @property {AbortSignal} [signal]
+ * @property {boolean} [reads] whether it changes nothing
+ * @property {string} [key] without it, a write is not repeated
+ * @property {boolean} [streams] whether the answer has several lines
+ */
+
+const FIRST_PAUSE_MILLIS = 50;
+const MAX_PAUSE_MILLIS = 2000;
+/** A node may answer this much later than its timeout. */
+const LATENESS_MILLIS = 2000;
+/** The reasons of a node that refuses a retry without looking at its key. */
+const UNSEEN = ["UNAUTHENTICATED", "PERMISSION_DENIED", "UNAVAILABLE", "DEADLINE_EXCEEDED"];
+
+export class Connection {
+  #next = 0;
+
+  /**
+   * @param {readonly string[]} urls
+   * @param {ConnectOptions} options
+   */
+  constructor(urls, options) {
+    this.urls = urls;
+    this.options = options;
+    this.timeoutMillis = Math.ceil(options.timeoutMillis ?? 30_000);
+  }
+
+  /**
+   * Returns the object of an answer.
+   * @param {Request} request
+   */
+  async call(request) {
+    for await (const answer of this.stream(request)) return this.warned(answer);
+  }
+
+  /**
+   * Yields the objects of an answer, with retries before the first.
+   * @param {Request} request
+   */
+  async *stream(request) {
+    const { reads, key, signal, streams } = request;
+    const query = { timeout: `${this.timeoutMillis}ms`, ...request.query };
+    const sentAt = Date.now();
+    let mayBeApplied = false;
+    let hasYielded = false;
+
+    for (let failures = 0; ; failures++) {
+      const age = failures ? Date.now() - sentAt : undefined;
+      const headers = { ...request.headers, ...(key && keyHeaders(key, age)) };
+      try {
+        const silence = this.timeoutMillis + LATENESS_MILLIS;
+        for await (const answer of this.attempt({ ...request, query, headers }, silence)) {
+          hasYielded = true;
+          yield answer;
+          if (!streams || answer.ok) return;
+        }
+        cutOff();
+      } catch (error) {
+        if (!(error instanceof PsdbError)) throw error;
+        mayBeApplied ||= error.outcome === "unknown";
+        const isSafe = !hasYielded && (reads || key || !mayBeApplied);
+        if (!error.retryable || !isSafe || Date.now() - sentAt >= this.timeoutMillis) {
+          // Only a node that has looked at the key knows about the earlier attempts.
+          const isOpen = mayBeApplied && (error.retryable || UNSEEN.includes(error.code));
+          if (reads || isOpen) error.outcome = reads ? "not_applied" : "unknown";
+          throw error;
+        }
+        await pause(failures, signal);
+      }
+    }
+  }
+
+  /**
+   * Yields the objects of one attempt, and gives up on a node that is silent for this long.
+   * @param {Request} request
+   * @param {number} silenceMillis
+   */
+  async *attempt({ method, path, query = {}, body, headers, signal, streams }, silenceMillis) {
+    const given = this.options.token;
+    const token = typeof given === "function" ? given() : given;
+    const pairs = Object.entries(query).filter(([, value]) => value !== undefined);
+    const search = pairs.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
+    const place = this.#next;
+    const url = `${this.urls[place]}/${path}${path.includes("?") ? "&" : "?"}${search.join("&")}`;
+
+    const silent = new AbortController();
+    const request = {
+      method,
+      body: body && stringify(body),
+      signal: signal ? AbortSignal.any([signal, silent.signal]) : silent.signal,
+      headers: new Headers({
+        Accept: streams ? "application/x-ndjson" : "application/json",
+        ...(body && { "Content-Type": "application/json" }),
+        ...(token && { Authorization: `Bearer ${token}` }),
+        ...headers,
+      }),
+    };
+
+    // The time that the caller spends with a line does not count.
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer;
+    const listen = () => {
+      clearTimeout(timer);
+      timer = setTimeout(() => silent.abort(), silenceMillis);
+    };
+    try {
+      listen();
+      for await (const line of lines(await send(url, request), listen)) {
+        clearTimeout(timer);
+        signal?.throwIfAborted();
+        const answer = read(line);
+        if (streams && answer.ok === false) throw new PsdbError(answer.error);
+        yield answer;
+        listen();
+      }
+    } catch (error) {
+      signal?.throwIfAborted();
+      if (error instanceof PsdbError && error.retryable)
+        this.#next = (place + 1) % this.urls.length;
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /**
+   * Reports what an answer has skipped or noted, and returns it.
+   * @param {any} answer
+   */
+  warned(answer) {
+    const warn = this.options.onWarning ?? ((text) => console.warn(`psdb: ${text}`));
+    // A document has an `_id`, and may have any other field.
+    const { skipped, note } = "_id" in answer ? {} : answer;
+    if (skipped?.count) {
+      const { count, first_id, first_error } = skipped;
+      warn(`documents were skipped: ${count}; the first is '${first_id}': ${first_error}`);
+    }
+    if (note) warn(note);
+    return answer;
+  }
+}
+
+/** @param {string} line */
+function read(line) {
+  try {
+    return parse(line);
+  } catch {
+    throw new PsdbError({ message: "The answer is not JSON. Check that the URL is that of PSDB." });
+  }
+}
+
+/**
+ * Waits before the next attempt, for longer after more failures.
+ * @param {number} failures
+ * @param {AbortSignal} [signal]
+ */
+export async function pause(failures, signal) {
+  const millis = Math.min(FIRST_PAUSE_MILLIS * 2 ** failures, MAX_PAUSE_MILLIS);
+  await new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", end);
+      resolve(undefined);
+    };
+    const timer = setTimeout(end, millis * (0.5 + Math.random() / 2));
+    signal?.addEventListener("abort", end);
+  });
+  signal?.throwIfAborted();
+}

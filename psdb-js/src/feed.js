@@ -1,0 +1,64 @@
+// Feeds and live queries that continue after a broken connection.
+
+import { pause } from "./connection.js";
+import { PsdbError, cutOff } from "./http.js";
+import { stringify } from "./json.js";
+import { bind, checked } from "./lambda.js";
+
+/** @import { Connection } from "./connection.js" */
+/** @import { FeedOptions } from "./index.js" */
+
+/** A node sends an empty batch every 15 s. */
+const SILENCE_MILLIS = 40_000;
+
+/**
+ * Yields the batches of a feed. A live query begins again if its token is no longer valid.
+ * @param {Connection} connection
+ * @param {string} path
+ * @param {FeedOptions & { live?: boolean }} options
+ */
+export async function* follow(connection, path, options) {
+  const { after, since, snapshot, strict, live, signal } = options;
+  const { filter, parameters } = bind({ filter: checked(options.filter) });
+  const always = { filter, parameters: parameters && stringify(parameters), strict, live };
+  const begunAt = Date.now();
+  let hasBegun = false;
+  let token = "";
+
+  for (let failures = 0; ; failures++) {
+    const start = token ? { after: token } : { after, since: since?.toISOString(), snapshot };
+    const request = { method: "GET", path, query: { ...always, ...start }, signal, streams: true };
+    try {
+      for await (const { batch } of connection.attempt(request, SILENCE_MILLIS)) {
+        const isNews = batch.events.length || batch.begins_snapshot || batch.token !== token;
+        [token, failures, hasBegun] = [batch.token, 0, true];
+        connection.warned(batch);
+        if (isNews) yield batch;
+      }
+      cutOff();
+    } catch (error) {
+      if (!(error instanceof PsdbError)) throw error;
+      const isLate = !hasBegun && Date.now() - begunAt >= connection.timeoutMillis;
+      if (live && token && error.reason === "FEED_GAP") token = "";
+      else if (!error.retryable || isLate) throw Object.assign(error, { outcome: "not_applied" });
+      await pause(failures, signal);
+    }
+  }
+}
+
+/**
+ * Yields the documents of a live query whenever they are complete and have changed.
+ * @param {AsyncIterable<any>} batches
+ */
+export async function* documentsOf(batches) {
+  let documents = new Map();
+  for await (const { events, token, begins_snapshot } of batches) {
+    if (begins_snapshot) documents = new Map();
+    for (const { kind, id, after } of events) {
+      if (kind === "clear") documents.clear();
+      else if (kind === "leave") documents.delete(id);
+      else if (after) documents.set(id, after);
+    }
+    if (token && events.length) yield documents;
+  }
+}

@@ -1,0 +1,226 @@
+/** Returns a client of the node or the proxy at `url`. With several, it changes after a failure. */
+export function connect(url: string | readonly string[], options?: ConnectOptions): Client;
+
+/**
+ * Makes a lambda of PSDB: lambda`d: d.year < ${year}`.
+ *
+ * Each `${value}` travels as a parameter, so a text never becomes code. A `Date` is a `datetime`,
+ * and another lambda can be called: lambda`d: ${isOld}(d) and d.title`.
+ */
+export function lambda(code: TemplateStringsArray, ...values: unknown[]): Lambda;
+
+export interface Lambda {
+  readonly code: readonly string[];
+  readonly values: readonly unknown[];
+}
+
+export interface ConnectOptions {
+  /** A token of a user, or a function that returns the present one. */
+  token?: string | (() => string | undefined);
+  /** How long a request and its retries may take: 30 s. A stream has this time for each batch. */
+  timeoutMillis?: number;
+  /** Gets the reports of skipped documents and the notes of pipelines: `console.warn`. */
+  onWarning?: (text: string) => void;
+}
+
+/** The `error` of an answer. Some reasons have further fields, such as `index` or `condition`. */
+export interface Failure {
+  message: string;
+  code?: string;
+  reason?: string;
+  outcome?: "not_applied" | "unknown";
+  retryable?: boolean;
+  field?: string;
+  column?: number;
+  [detail: string]: unknown;
+}
+
+export class PsdbError extends Error {
+  constructor(failure: Failure, status?: number);
+  /** What has happened, such as `DOCUMENT_EXISTS`. `NO_ANSWER` if no node has said it. */
+  readonly reason: string;
+  /** Its class as gRPC names it, such as `ALREADY_EXISTS`. */
+  readonly code: string;
+  /** Whether a write may have been applied. */
+  readonly outcome: "not_applied" | "unknown";
+  readonly retryable: boolean;
+  /** The field of the request that is wrong, and the place in its lambda, from 1. */
+  readonly field?: string;
+  readonly column?: number;
+  /** The status of HTTP, or 0. */
+  readonly status: number;
+  readonly details: Failure;
+}
+
+/** The fields that PSDB sets. */
+export interface Metadata {
+  _id: string;
+  _version: number;
+  _created_at: string;
+  _updated_at: string;
+}
+
+export type Stored<T> = T & Metadata;
+export type New<T> = T & { _id?: string };
+
+export interface CallOptions {
+  /** Ends the call with the reason of the signal. A write may still be applied. */
+  signal?: AbortSignal;
+}
+
+export interface WriteOptions extends CallOptions {
+  /** The idempotency key, for a write that another process may repeat. It is random otherwise. */
+  key?: string;
+}
+
+export interface ChangeOptions extends WriteOptions {
+  /** Fails with `VERSION_CONFLICT` unless the document is still this one, as it was read. */
+  ifUnchanged?: Pick<Metadata, "_version" | "_created_at">;
+}
+
+export interface UpdateOptions extends ChangeOptions {
+  /** Inserts the document if it is missing. */
+  upsert?: boolean;
+}
+
+export interface QueryOptions extends CallOptions {
+  sort?: Lambda;
+  descending?: boolean;
+  skip?: number;
+  limit?: number;
+  /** Fails if a lambda raises on a document. Otherwise that is skipped, with a warning. */
+  strict?: boolean;
+}
+
+/** Each loop runs the query. Its results are read as the loop takes them. */
+export interface Results<R> extends AsyncIterable<R> {
+  toArray(): Promise<R[]>;
+}
+
+export interface FeedOptions extends CallOptions {
+  filter?: Lambda;
+  /** Starts after the batch with this token. */
+  after?: string;
+  /** Starts at this time. */
+  since?: Date;
+  /** Starts with the documents that exist. */
+  snapshot?: boolean;
+  strict?: boolean;
+}
+
+export interface FeedEvent<T> {
+  kind: "insert" | "update" | "delete" | "expire" | "clear" | "snapshot" | "ready";
+  id: string;
+  before: Stored<T> | null;
+  after: Stored<T> | null;
+  time: string;
+  change: string;
+}
+
+/** The events of one write or one transaction, or a part of a snapshot. */
+export interface FeedBatch<T> {
+  events: FeedEvent<T>[];
+  /** The place after this batch. It is empty until a snapshot is complete. */
+  token: string;
+  /** A snapshot follows: drop the documents that you have. */
+  begins_snapshot: boolean;
+}
+
+/** The documents of one database. `T` is their type as JSON has it; nothing checks it at run time. */
+export interface Database<T> {
+  readonly name: string;
+  /** Returns the `_id`. */
+  insert(document: New<T>, options?: WriteOptions): Promise<string>;
+  /** Inserts all documents or none, and returns their ids. */
+  insertMany(documents: readonly New<T>[], options?: WriteOptions): Promise<string[]>;
+  /** Inserts each document by itself, and returns its id or its error. */
+  insertEach(documents: readonly New<T>[], options?: WriteOptions): Promise<(string | PsdbError)[]>;
+  get(id: string, options?: CallOptions): Promise<Stored<T> | null>;
+  /** Sets fields, or those that a lambda computes from the document. Returns the new document. */
+  update(
+    id: string,
+    patch: Partial<T> | Lambda,
+    options?: UpdateOptions & { unset?: readonly string[] },
+  ): Promise<Stored<T>>;
+  /** A document that was read replaces only the version that it was read from. */
+  replace(id: string, document: New<T>, options?: UpdateOptions): Promise<Stored<T>>;
+  delete(id: string, options?: ChangeOptions): Promise<void>;
+  /** Returns how many documents it has changed. It is not atomic. */
+  updateMany(filter: Lambda, patch: Partial<T> | Lambda, options?: WriteOptions): Promise<number>;
+  deleteMany(filter: Lambda, options?: WriteOptions): Promise<number>;
+
+  find(filter?: Lambda, options?: QueryOptions): Results<Stored<T>>;
+  /** The values that a lambda computes from the documents. */
+  select<V = unknown>(value: Lambda, options?: QueryOptions & { filter?: Lambda }): Results<V>;
+  count(filter?: Lambda, options?: CallOptions): Promise<number>;
+  /** Runs steps in the form of the HTTP API, with a `Lambda` in place of each text of one. */
+  pipeline<V = unknown>(
+    steps: readonly object[],
+    options?: CallOptions & { strict?: boolean },
+  ): Results<V>;
+
+  /** Switches on the feed, which `changes` and `live` need. */
+  enableFeed(options?: WriteOptions & { maxAgeMillis?: number }): Promise<void>;
+  /** Follows the feed. After a broken connection it continues behind the last batch. */
+  changes(options?: FeedOptions): AsyncIterable<FeedBatch<T>>;
+  /**
+   * Yields the matching documents by their ids, at first and after each change. The next change
+   * modifies that map. After a gap in the feed it reads all documents again.
+   */
+  live(
+    filter?: Lambda,
+    options?: CallOptions & { strict?: boolean },
+  ): AsyncIterable<ReadonlyMap<string, Stored<T>>>;
+}
+
+type Target = { database: string; id: string };
+type Unchanged = { if_version?: number; if_created_at?: string };
+type Patch = { patch?: object; patch_lambda?: Lambda };
+
+/** A step of a transaction, with the fields of the HTTP API. */
+export type Step =
+  | {
+      require: Partial<Target> & {
+        filter?: Lambda;
+        version?: number;
+        created_at?: string;
+        absent?: boolean;
+        name?: string;
+      };
+    }
+  | { get: Target }
+  | { insert: { database: string; document: object } }
+  | {
+      update: Target &
+        Unchanged &
+        Patch & { unset?: readonly string[]; upsert?: boolean; returned?: "old" | "new" };
+    }
+  | {
+      replace: Target &
+        Unchanged & { document: object; upsert?: boolean; returned?: "old" | "new" };
+    }
+  | { delete: Target & Unchanged & { returned?: "old" } }
+  | { update_many: { database: string; filter: Lambda } & Patch }
+  | { delete_many: { database: string; filter: Lambda } };
+
+export interface Client {
+  database<T extends object = Record<string, unknown>>(name: string): Database<T>;
+  /** `index` has fields, or lists of them. With `existOk`, a database that exists is no error. */
+  create<T extends object = Record<string, unknown>>(
+    name: string,
+    options?: WriteOptions & { index?: readonly (string | readonly string[])[]; existOk?: boolean },
+  ): Promise<Database<T>>;
+  drop(name: string, options?: WriteOptions): Promise<void>;
+  /**
+   * Applies all steps or none, and returns the result of each. It returns `null` if a retry has
+   * found the transaction committed, since PSDB does not keep its results.
+   */
+  transaction(steps: readonly Step[], options?: WriteOptions): Promise<any[] | null>;
+  /** Returns a client with the permissions of this user, for 12 hours. */
+  login(user: string, password: string, options?: CallOptions): Promise<Client>;
+  /**
+   * Calls any route that answers with one object, such as `request("GET", "v1/cluster")`. Unless it
+   * is a `GET`, it is retried only with a `key`.
+   */
+  request<A = any>(method: string, path: string, body?: object, options?: WriteOptions): Promise<A>;
+}

@@ -1,0 +1,44 @@
+// JSON whose integers are exact: one that a number cannot hold is a bigint.
+
+import { randomKey } from "./http.js";
+
+const MANY_DIGITS = /\d{16}/;
+const QUOTE_ESCAPE_OR_NUMBER = /"|\\[^]|-?\d[\d.eE+-]*/g;
+
+/**
+ * @param {string} text
+ * @returns {any}
+ */
+export function parse(text) {
+  if (!MANY_DIGITS.test(text)) return JSON.parse(text);
+
+  // A large integer passes JSON.parse as a string with a mark, which no stored text can have.
+  const mark = randomKey();
+  let isInString = false;
+  const marked = text.replace(QUOTE_ESCAPE_OR_NUMBER, (token) => {
+    if (token === '"') isInString = !isInString;
+    const isLarge = !isInString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
+    return isLarge ? `"${mark}${token}"` : token;
+  });
+  return JSON.parse(marked, (_, value) =>
+    typeof value === "string" && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value,
+  );
+}
+
+/**
+ * Throws a TypeError for a value that JSON.stringify would silently turn into another one.
+ * @param {unknown} root
+ */
+export function stringify(root) {
+  let mark = "";
+  const text = JSON.stringify(root, function (key, value) {
+    if (typeof this[key] === "bigint") return (mark ||= randomKey()) + this[key];
+    const isLost =
+      (typeof value === "number" && !Number.isFinite(value)) ||
+      (this[key] instanceof Date && value === null) ||
+      [Map, Set, Promise, ArrayBuffer].some((kind) => value instanceof kind);
+    if (isLost) throw new TypeError(`JSON has no form for ${this[key]}, in the field '${key}'`);
+    return value;
+  });
+  return mark ? text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : text;
+}

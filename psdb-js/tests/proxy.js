@@ -1,0 +1,54 @@
+// Starts nginx on loopback, with the configuration that deploy/ has.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { ROOT, scratch } from "../../psdb-server/tests/console/programs.js";
+
+const children = [];
+
+export async function freeAddress() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
+  return `127.0.0.1:${port}`;
+}
+
+/** Returns the origin of a proxy for these nodes. `change` edits its configuration. */
+export async function startNginx(nodes, change = (site) => site) {
+  const address = await freeAddress();
+  const site = readFileSync(join(ROOT, "deploy/nginx/psdb.conf"), "utf8")
+    .replace(/(\s+server 10\.\S+)+/, nodes.map((node) => ` server ${node};`).join(""))
+    .replace("listen 8080", `listen ${address}`);
+  const folder = mkdtempSync(join(scratch, "nginx-"));
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+  writeFileSync(
+    join(folder, "nginx.conf"),
+    `daemon off; master_process off; pid pid; user ${process.env.USER ?? "root"}; events {}
+     error_log stderr notice;
+     http { access_log off; ${temporary.map((it) => `${it}_temp_path ${it};`).join("")} ${change(site)} }`,
+  );
+
+  const env = { PATH: `${process.env.PATH}:/usr/sbin` };
+  const child = spawn("nginx", ["-p", folder, "-e", "stderr", "-c", "nginx.conf"], { env });
+  children.push(child);
+  let log = "";
+  await new Promise((resolve, reject) => {
+    // It names its version when it listens.
+    child.stderr.on(
+      "data",
+      (data) => /nginx\/\d/.test((log = log.slice(-4000) + data)) && resolve(),
+    );
+    child.on("error", reject).on("close", () => reject(new Error(log)));
+  });
+  return `http://${address}`;
+}
+
+export function stopProxies() {
+  children.forEach((child) => child.kill("SIGKILL"));
+}
+
+process.on("exit", stopProxies);
