@@ -40,6 +40,10 @@ pub(crate) enum RoleArguments {
     Recover(RecoverArguments),
     /// Gives a user a new password, through the directory of a stopped master.
     ResetPassword(ResetArguments),
+    /// Prints the script that completes commands in a system shell.
+    Completion { shell: clap_complete::Shell },
+    /// Prints the manual page.
+    Man,
 }
 
 /// The format of log lines.
@@ -126,6 +130,9 @@ pub(crate) struct Values {
     /// The sites whose pages may use this node, such as `https://app.example.com`.
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',', env = "PSDB_HTTP_ORIGINS")]
     pub(crate) http_origins: Option<Vec<String>>,
+    /// The addresses or networks of the proxies whose X-Forwarded-For is believed.
+    #[arg(long, value_name = "IP[/BITS],...", value_delimiter = ',', env = "PSDB_HTTP_PROXIES")]
+    pub(crate) http_proxies: Option<Vec<String>>,
     /// The names and peer addresses of all masters, this one included (master).
     #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', env = "PSDB_PEERS")]
     pub(crate) peers: Option<Vec<String>>,
@@ -255,6 +262,7 @@ impl Values {
             http: self.http.or(file.http),
             http_hosts: self.http_hosts.or(file.http_hosts),
             http_origins: self.http_origins.or(file.http_origins),
+            http_proxies: self.http_proxies.or(file.http_proxies),
             peers: self.peers.or(file.peers),
             join: self.join.or(file.join),
             hold_upgrade: self.hold_upgrade.or(file.hold_upgrade),

@@ -23,6 +23,7 @@ mod exit;
 mod init;
 mod limiter;
 mod log;
+mod manual;
 mod metrics;
 mod node;
 mod rescue;
@@ -66,6 +67,8 @@ pub fn main() -> ExitCode {
         RoleArguments::Init(arguments) => init::make(&arguments).map(|made| print!("{made}")),
         RoleArguments::Recover(arguments) => rescue::recover(&arguments),
         RoleArguments::ResetPassword(arguments) => rescue::reset_password(&arguments),
+        RoleArguments::Completion { shell } => manual::completion(shell),
+        RoleArguments::Man => manual::man(),
         RoleArguments::Certs(arguments) => {
             tls::certs::make(&arguments).map(|made| print!("{made}"))
         }
