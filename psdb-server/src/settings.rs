@@ -18,7 +18,7 @@ use crate::args::{LogFormat, NodeArguments, OnOff, TlsMode, UsersMode, Values};
 use crate::exit::ExitError;
 use crate::serve::Callers;
 use crate::tls::{ListenCertificate, TlsSettings};
-use crate::web::Sites;
+use crate::web::{Proxies, Sites};
 
 /// The kind of process, with the settings that only this kind has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -283,9 +283,11 @@ fn protection(values: &Values) -> Protection {
 fn sites(values: &Values) -> Result<Option<Sites>, ExitError> {
     let own = [&values.listen, &values.advertise, &values.peer_advertise];
     let own: Vec<&str> = own.into_iter().filter_map(Option::as_deref).collect();
-    let [hosts, origins] =
-        [&values.http_hosts, &values.http_origins].map(|list| list.as_deref().unwrap_or_default());
-    let sites = Sites::new(&own, hosts, origins).map_err(ExitError::usage)?;
+    let [hosts, origins, proxies] =
+        [&values.http_hosts, &values.http_origins, &values.http_proxies]
+            .map(|list| list.as_deref().unwrap_or_default());
+    let mut sites = Sites::new(&own, hosts, origins).map_err(ExitError::usage)?;
+    sites.proxies = Proxies::new(proxies).map_err(ExitError::usage)?;
     Ok((values.http != Some(OnOff::Off)).then_some(sites))
 }
 

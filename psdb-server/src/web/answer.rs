@@ -9,16 +9,16 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::{Buf as _, Bytes};
 use futures_util::stream::{iter, unfold};
 use futures_util::{FutureExt as _, StreamExt as _};
-use http::header::{CONTENT_TYPE, ETAG};
+use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, ETAG, LOCATION};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message as _;
 use psdb::Error;
 use psdb::proto::v1;
 use psdb::protocol::Operation;
 use psdb::wire::status;
 use tonic::{Code, Status};
-use tonic_types::StatusExt as _;
 
 use super::failure::{self, HttpRefusal, last_line};
 use super::request::{HttpCall, PREFIX_BYTES};
@@ -31,6 +31,8 @@ use super::{JSON, NDJSON, feed, file, to_json};
 const GATHERED_BYTES: usize = 16 << 20;
 /// Lines that are ready are sent together, until they have this size.
 const PART_BYTES: usize = 64 << 10;
+/// What a name in a URL has percent-encoded (RFC 3986, 2.3).
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 pub(super) async fn translate(
     asked: HttpCall,
@@ -39,21 +41,24 @@ pub(super) async fn translate(
     let (mut head, body) = reply.into_parts();
     let messages = EncodedMessages { body, unread: Bytes::new() };
     let answer = match (check(&head.headers), asked.route.operation) {
-        (Err(status), _) if asked.wants_events && status.get_details_retry_info().is_some() => {
-            Ok(feed::try_again(&status))
-        }
+        (Err(status), _) if feed::is_event(&asked, &status) => Ok(feed::as_event(&status)),
         (Err(status), _) => Err(status),
         (_, Operation::Watch) => Ok(feed::answer(&asked, messages)),
         (_, Operation::Export) => file::answer(&asked, messages).await,
         _ if !asked.route.method.streams => single(&asked, messages).await,
         _ if asked.wants_object => gathered(&asked, messages).await,
-        _ => Ok(Lines::new(asked.route, messages).answer().await),
+        _ => Ok(Lines::new(asked.route, messages).answer(&asked).await),
     };
 
     let mut answer = answer.unwrap_or_else(|status| {
         let mut answer = failure::answer(&status, b"");
         if asked.conditions.explain(&status::reason_of(&status).unwrap_or_default()) {
             *answer.status_mut() = StatusCode::PRECONDITION_FAILED;
+        }
+        if let Some(codings) = asked.wanted_codings
+            && answer.status() == StatusCode::UNSUPPORTED_MEDIA_TYPE
+        {
+            answer.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(codings));
         }
         answer
     });
@@ -92,7 +97,7 @@ impl EncodedMessages {
 }
 
 /// Fails if these headers or trailers have an error.
-fn check(headers: &HeaderMap) -> Result<(), Status> {
+pub(super) fn check(headers: &HeaderMap) -> Result<(), Status> {
     match crate::answer_end::code_in(headers) {
         None | Some(Code::Ok) => Ok(()),
         Some(_) => Status::from_header_map(headers).map_or(Ok(()), Err),
@@ -118,27 +123,45 @@ async fn single(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Respo
     if operation == Operation::Get {
         return document(asked, &decode::<v1::GetDocumentResponse>(message).document);
     }
-    if asked.only_inserts() {
-        let receipt = decode::<v1::InsertDocumentResponse>(message).receipt;
-        message =
-            v1::ReplaceDocumentResponse { receipt, ..Default::default() }.encode_to_vec().into();
+    // The id, the version and the document that a write has left.
+    let mut written = None;
+    if operation == Operation::Insert || asked.only_inserts() {
+        let v1::InsertDocumentResponse { id, receipt, document } = decode(message.clone());
+        let document = document.unwrap_or_default();
+        written = Some((Some(id), 1, document.clone()));
+        if asked.only_inserts() {
+            message = v1::ReplaceDocumentResponse { receipt, document }.encode_to_vec().into();
+        }
+    } else if matches!(operation, Operation::Update | Operation::Replace) {
+        // Both messages have the same fields.
+        let v1::UpdateDocumentResponse { receipt, document } = decode(message.clone());
+        written = Some((None, receipt.map_or(0, |receipt| receipt.version), document));
     }
 
     let mut answer = object(&asked.route.method.response, &message);
-    let mut is_new = matches!(operation, Operation::Insert | Operation::CreateDatabase);
-    if matches!(operation, Operation::Update | Operation::Replace) {
-        // Both messages have the same fields.
-        let v1::UpdateDocumentResponse { receipt, document } = decode(message);
-        let version = receipt.map_or(0, |receipt| receipt.version);
-        is_new = version == 1;
+    let mut created = None;
+    if let Some((id, version, document)) = written {
         if let Some(known) = asked.conditions.tag().or_else(|| Tag::of(&document)) {
             answer.headers_mut().insert(ETAG, Tag { version, ..known }.header());
         }
+        created = (version == 1).then(|| path_of_document(asked, id));
+    } else if operation == Operation::CreateDatabase {
+        created = Some(format!("/v1/databases/{}", asked.text("name").unwrap_or_default()));
     }
-    if is_new {
+    if let Some(path) = created {
         *answer.status_mut() = StatusCode::CREATED;
+        answer.headers_mut().extend(path.try_into().map(|path| (LOCATION, path)));
     }
     Ok(answer)
+}
+
+fn path_of_document(asked: &HttpCall, id: Option<String>) -> String {
+    let id = id.or_else(|| asked.text("id")).unwrap_or_default();
+    // Clients would remove these from a path.
+    let in_query = if id == "." || id == ".." { "-?id=" } else { "" };
+    let (database, id) =
+        (asked.text("database").unwrap_or_default(), utf8_percent_encode(&id, RESERVED));
+    format!("/v1/databases/{database}/documents/{in_query}{id}")
 }
 
 fn document(asked: &HttpCall, json: &[u8]) -> Result<Response, Status> {
@@ -223,12 +246,17 @@ impl Lines {
         Lines { route, messages, latest: Bytes::new(), end: None }
     }
 
-    async fn answer(mut self) -> Response {
-        let first = self.next_part().await;
+    async fn answer(mut self, asked: &HttpCall) -> Response {
+        let mut first = self.next_part().await;
         match &self.end {
             Some(Ok(())) => return typed(NDJSON, first),
             Some(Err(status)) => return ended_early(self.route, status, &self.latest),
             None => {}
+        }
+
+        // nginx stops sending the body of an import when its answer begins.
+        while self.end.is_none() && !asked.has_body_ended() {
+            first.append(&mut self.next_part().await);
         }
 
         let rest = unfold(self, |mut lines| async {

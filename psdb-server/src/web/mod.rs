@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! sites ─► routes ─► request, body, to_proto ─► a method of gRPC, in this process
-//!             └─► the console, openapi                 └─► to_json, answer, feed, failure
+//!             └─► console_files, openapi               └─► to_json, answer, feed, failure
 //! ```
 //! Each route calls one method of `psdb.v1` through the steps that every gRPC request passes. So
 //! users, limits, the audit log and metrics need no code here, and cannot differ. `schema` knows
@@ -13,13 +13,16 @@
 //! 2. A body is read only after the request's user is known and the node has admitted it.
 //! 3. Documents pass as text, so their numbers and the order of their fields stay.
 
+mod accept;
 mod answer;
 mod body;
+mod console_files;
 mod failure;
 mod feed;
 mod file;
 mod json;
 mod openapi;
+mod proxies;
 mod request;
 mod routes;
 mod schema;
@@ -32,28 +35,23 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, get, on};
 use http::StatusCode;
-use http::header::{self, HeaderName, HeaderValue};
+use http::header::{self, HeaderValue};
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
 use crate::access::Access;
 use crate::serve::GrpcServices;
-use crate::tls::TlsCheck;
+use crate::tls::{RemoteCaller, TlsCheck};
 use body::BodyBudget;
 use failure::HttpRefusal;
+pub(crate) use proxies::Proxies;
 pub(crate) use routes::is_feed;
 use routes::{HttpRoute, ROUTES};
 pub(crate) use sites::Sites;
 
-/// The name, the content type and the text of each file of the console.
-const CONSOLE: &[(&str, &str, &str)] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
-/// The console runs its own files and nothing else, and cannot turn a text into markup.
-const CONSOLE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
-    img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
-    frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";
 const EVENTS: &str = "text/event-stream";
@@ -85,20 +83,8 @@ impl HttpFrontEnd {
             router = router.route(&route.path, on(verb, handler));
         }
 
-        for &(name, kind, text) in CONSOLE {
-            let path = if name == "index.html" { "/".into() } else { format!("/console/{name}") };
-            let headers = [
-                (header::CONTENT_TYPE, kind),
-                (header::CONTENT_SECURITY_POLICY, CONSOLE_POLICY),
-                (header::REFERRER_POLICY, "no-referrer"),
-                (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
-            ];
-            router = router.route(&path, get((headers, text)));
-        }
-
         let description = async || ([(header::CONTENT_TYPE, JSON)], openapi::TEXT.as_str());
-        let router = router
-            .route("/console", get(Redirect::temporary("./")))
+        let router = console_files::add_to(router)
             .route(openapi::PATH, get(description))
             .method_not_allowed_fallback(async || {
                 HttpRefusal::WRONG_METHOD
@@ -112,7 +98,11 @@ impl HttpFrontEnd {
 
     pub(crate) async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
         let version = request.version();
-        let request = request.map(|body| body::drained(body, version));
+        let (mut head, body) = request.into_parts();
+        if let Some(RemoteCaller { address: Some(address), .. }) = head.extensions.get_mut() {
+            *address = self.origin_check.sites.proxies.caller(*address, &head.headers);
+        }
+        let request = Request::from_parts(head, body::drained(body, version));
         let guest = self.origin_check.sites.guest(request.headers());
         let mut answer = match self.origin_check.check(&request, guest.is_some()) {
             Err(refusal) => failure::answer(&refusal, b""),
@@ -123,7 +113,7 @@ impl HttpFrontEnd {
         };
 
         let headers = answer.headers_mut();
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         if let Some(origin) = guest {
             sites::share(headers, origin);
@@ -139,6 +129,17 @@ async fn call(
     request: Request,
 ) -> Response {
     let (grpc, budget) = &*backend;
-    let (request, asked) = request::translate(route, request, budget.share()).await;
-    answer::translate(asked, grpc.answer(request).await).await
+    let (head, body) = request.into_parts();
+    let resumed = request::is_resumed(route, &head.headers).then(|| head.clone());
+    let (request, asked) = request::translate(route, (head, body), budget.share()).await;
+    let reply = grpc.answer(request).await;
+
+    // A browser cannot change its URL. So a live query that has a gap begins again by itself.
+    if let Some(mut head) = resumed.filter(|_| feed::needs_snapshot(&asked, reply.headers())) {
+        head.extensions.insert(request::WithoutStart);
+        let request = (head, axum::body::Body::empty());
+        let (request, asked) = request::translate(route, request, budget.share()).await;
+        return answer::translate(asked, Box::pin(grpc.answer(request)).await).await;
+    }
+    answer::translate(asked, reply).await
 }

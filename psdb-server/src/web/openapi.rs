@@ -12,7 +12,10 @@ use super::{EVENTS, JSON, NDJSON};
 pub(super) const PATH: &str = "/v1/openapi.json";
 
 pub(super) static TEXT: LazyLock<String> = LazyLock::new(|| {
-    let mut schemas = Schemas(Map::from_iter([("Failure".to_owned(), failure())]));
+    let mut schemas = Schemas(Map::from_iter(
+        [("Failure", failure()), ("Fields", any_object()), ("Document", document())]
+            .map(|(name, schema)| (name.to_owned(), schema)),
+    ));
     let mut paths = json!({});
     for route in &*ROUTES {
         paths[&route.path][route.verb.as_str().to_lowercase()] = schemas.operation(route);
@@ -58,7 +61,7 @@ impl Schemas {
         let (kind, schema) = match route.content {
             BodyContent::Nothing => return operation,
             BodyContent::Fields => (JSON, self.message(&route.in_body, Side::Request)),
-            BodyContent::Document(_) => (JSON, json!({"type": "object"})),
+            BodyContent::Document(_) => (JSON, reference("Fields")),
             BodyContent::File => ("application/octet-stream", binary()),
         };
         let is_required = matches!(route.content, BodyContent::Document("document"));
@@ -102,6 +105,12 @@ impl Schemas {
         for (_, place, name, text) in texts.into_iter().filter(|(applies, ..)| *applies) {
             all.push(json!({"name": name, "in": place, "description": text, "schema": {"type": "string"}}));
         }
+        if route.method.streams && !is_feed && route.operation != Operation::Export {
+            // Generated clients read one object, and would send no such header by themselves.
+            let schema = json!({"type": "string", "default": JSON});
+            let text = format!("{JSON} for one object. Without it, the answer is {NDJSON}.");
+            all.push(json!({"name": "Accept", "in": "header", "required": true, "description": text, "schema": schema}));
+        }
         all
     }
 
@@ -124,8 +133,7 @@ impl Schemas {
                 ));
             }
             Operation::Get => {
-                let required = ["_id", "_version", "_created_at", "_updated_at"];
-                done["content"][JSON]["schema"] = json!({"type": "object", "required": required});
+                done["content"][JSON]["schema"] = reference("Document");
                 done["headers"]["ETag"] = json!({"required": true, "schema": {"type": "string"}});
             }
             _ => {
@@ -150,6 +158,10 @@ impl Schemas {
             _ => &["200"],
         };
         let mut responses: Value = codes.iter().map(|code| (*code, done.clone())).collect();
+        if let Some(created) = responses.get_mut("201") {
+            created["headers"]["Location"] =
+                json!({"required": true, "schema": {"type": "string"}});
+        }
         if route.operation == Operation::Get {
             responses["304"] = json!({"description": "The document still has this ETag."});
         }
@@ -203,7 +215,7 @@ impl Schemas {
             FieldType::Fraction => json!({"type": "number"}),
             FieldType::Named(names) => json!({"type": "string", "enum": names}),
             FieldType::Message(message) => self.message(message, side),
-            FieldType::Values => json!({"type": "object"}),
+            FieldType::Values => any_object(),
         };
         if field.is_list {
             schema = json!({"type": "array", "items": schema});
@@ -217,6 +229,19 @@ impl Schemas {
 
 fn reference(name: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{name}")})
+}
+
+/// Without `additionalProperties`, generators would make a type that can have no field.
+fn any_object() -> Value {
+    json!({"type": "object", "additionalProperties": true})
+}
+
+fn document() -> Value {
+    let text = json!({"type": "string"});
+    let mut schema = any_object();
+    schema["required"] = json!(["_id", "_version", "_created_at", "_updated_at"]);
+    schema["properties"] = json!({"_id": text, "_version": {"type": "integer"}, "_created_at": text, "_updated_at": text});
+    schema
 }
 
 fn binary() -> Value {

@@ -7,15 +7,15 @@
 //! may be `-`, with its value in the query: `documents/-?id=..`.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{FromRequestParts as _, RawPathParams, Request};
+use axum::extract::{FromRequestParts as _, RawPathParams};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, once, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as _, Frame};
@@ -32,7 +32,8 @@ use super::json::JsonText;
 use super::routes::{BodyContent, HttpRoute};
 use super::tags::{Preconditions, Tags};
 use super::to_proto::{self, FieldMistake};
-use super::{EVENTS, JSON, NDJSON};
+use super::{JSON, accept, to_json};
+use crate::api::WholeAnswer;
 
 /// The bytes before each message of gRPC: a flag, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -43,8 +44,15 @@ const FORM_TYPES: [&str; 3] =
     ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
 /// The fields that say where a feed starts.
 const FEED_STARTS: [&str; 3] = ["after", "since", "snapshot"];
+const LAST_EVENT: &str = "last-event-id";
+/// The content codings of an import. It knows them by their first bytes.
+const FILE_CODINGS: [&str; 3] = ["gzip", "x-gzip", "zstd"];
 /// `grpc-timeout` has eight digits of milliseconds.
 const MAX_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// Marks the request of a feed whose start does not count, in its URL or in its headers.
+#[derive(Clone, Copy)]
+pub(super) struct WithoutStart;
 
 /// What the answer depends on.
 pub(super) struct HttpCall {
@@ -54,14 +62,34 @@ pub(super) struct HttpCall {
     pub(super) wants_object: bool,
     /// Whether the caller wants a feed as server-sent events.
     pub(super) wants_events: bool,
+    /// Whether these events are for a browser that connects again.
+    pub(super) is_resumed: bool,
+    /// The codings that the route takes, if the body has another one.
+    pub(super) wanted_codings: Option<&'static str>,
     pub(super) version: http::Version,
     pub(super) share: Arc<Share>,
+    /// The last message of the call. It is set when the body has ended.
+    last_sent: Arc<OnceLock<Bytes>>,
 }
 
 impl HttpCall {
     /// Whether this is a `PUT` that may only insert.
     pub(super) fn only_inserts(&self) -> bool {
         self.route.operation == Operation::Replace && self.conditions.excluded.is_some()
+    }
+
+    pub(super) fn has_body_ended(&self) -> bool {
+        self.last_sent.get().is_some()
+    }
+
+    /// The message of the call, after its body.
+    pub(super) fn message(&self) -> Bytes {
+        self.last_sent.get().map_or_else(Bytes::new, |framed| framed.slice(PREFIX_BYTES..))
+    }
+
+    /// A text in the message of the call.
+    pub(super) fn text(&self, field: &str) -> Option<String> {
+        to_json::text(&self.called().method.request, field, &self.message())
     }
 
     /// The route whose method is called.
@@ -79,30 +107,42 @@ struct Draft {
     id: Option<String>,
 }
 
+/// Whether a request is that of a browser which continues its server-sent events.
+pub(super) fn is_resumed(route: &HttpRoute, headers: &HeaderMap) -> bool {
+    route.operation == Operation::Watch
+        && headers.get(LAST_EVENT).is_some_and(|token| !token.is_empty())
+        && accept::wants_events(headers)
+}
+
 pub(super) async fn translate(
     route: &'static HttpRoute,
-    request: Request,
+    (mut head, body): (Parts, Body),
     share: Arc<Share>,
 ) -> (http::Request<tonic::body::Body>, HttpCall) {
-    let (mut head, body) = request.into_parts();
-    let accept = text_of(&head.headers, ACCEPT.as_str()).unwrap_or_default().to_ascii_lowercase();
-    let wants_object = accept.contains(JSON) && !accept.contains(NDJSON);
     let mut asked = HttpCall {
         route,
         conditions: Preconditions::default(),
-        wants_object,
-        wants_events: route.operation == Operation::Watch && accept.contains(EVENTS),
+        wants_object: accept::wants_object(&head.headers),
+        wants_events: route.operation == Operation::Watch && accept::wants_events(&head.headers),
+        is_resumed: is_resumed(route, &head.headers),
+        wanted_codings: wanted_codings(route, &head.headers),
         version: head.version,
         share,
+        last_sent: Arc::default(),
     };
 
     let has_body = !body.is_end_stream() && body.size_hint().upper() != Some(0);
+    let last_sent = asked.last_sent.clone();
     let messages = match Draft::of(&mut asked, &mut head, has_body).await {
-        Ok(draft) if route.content == BodyContent::File => draft.with_file(body),
-        Ok(draft) => once(draft.with_body(body, asked.share.clone())).boxed(),
+        Ok(draft) if route.content == BodyContent::File => draft.with_file(body, last_sent),
+        Ok(draft) => {
+            let message = once(draft.with_body(body, asked.share.clone()));
+            message.map_ok(move |it| last_sent.get_or_init(|| it).clone()).boxed()
+        }
         Err(refusal) => once(async { Err(refusal) }).boxed(),
     };
 
+    head.extensions.insert(WholeAnswer);
     (head.method, head.uri) = (http::Method::POST, asked.called().target.clone());
     head.headers.remove("grpc-encoding");
     let body = tonic::body::Body::new(StreamBody::new(messages.map_ok(Frame::data)));
@@ -132,8 +172,8 @@ impl Draft {
             draft.set("upsert", "true")?;
         }
 
-        draft.read_type(&head.headers, has_body)?;
-        let replaced = draft.read_last_event(&head.headers)?;
+        draft.read_type(&head.headers, has_body, asked.wanted_codings.is_some())?;
+        let replaced = draft.read_last_event(head)?;
         draft.read_url(query, head, replaced)?;
         if draft.route.verb != http::Method::GET {
             draft.require(&asked.conditions)?;
@@ -147,11 +187,15 @@ impl Draft {
         set.map_err(|mistake| mistake.status("the request"))
     }
 
-    fn read_type(&mut self, headers: &HeaderMap, has_body: bool) -> Result<(), Status> {
+    fn read_type(
+        &mut self,
+        headers: &HeaderMap,
+        has_body: bool,
+        is_packed: bool,
+    ) -> Result<(), Status> {
         let full = text_of(headers, CONTENT_TYPE.as_str()).unwrap_or_default().to_ascii_lowercase();
         let kind = full.split(';').next().unwrap_or_default().trim();
         let is_form = FORM_TYPES.contains(&kind) && self.route.verb == http::Method::POST;
-        let is_packed = headers.get(CONTENT_ENCODING).is_some_and(|it| it != "identity");
 
         let advice = match self.route.content {
             content if content == BodyContent::Nothing || !(has_body || is_form) => return Ok(()),
@@ -159,6 +203,7 @@ impl Draft {
                 "send the bare file, with a Content-Type such as text/csv, application/x-ndjson or \
                  application/octet-stream"
             }
+            BodyContent::File if is_packed => "compress the file with gzip or zstd, or not at all",
             BodyContent::File => return self.describe_file(kind, &full),
             _ if is_packed => "only an import may be compressed; send no Content-Encoding",
             _ if kind == JSON => return Ok(()),
@@ -184,8 +229,9 @@ impl Draft {
 
     /// Continues a feed for a browser that connects again, with the same URL as before. Returns the
     /// fields of the URL that no longer count.
-    fn read_last_event(&mut self, headers: &HeaderMap) -> Result<&'static [&'static str], Status> {
-        match text_of(headers, "last-event-id") {
+    fn read_last_event(&mut self, head: &Parts) -> Result<&'static [&'static str], Status> {
+        match text_of(&head.headers, LAST_EVENT) {
+            Some(_) if head.extensions.get::<WithoutStart>().is_some() => Ok(&FEED_STARTS),
             Some(token) if self.route.operation == Operation::Watch && !token.is_empty() => {
                 self.set("after", &token)?;
                 Ok(&FEED_STARTS)
@@ -296,9 +342,13 @@ impl Draft {
     }
 
     /// This message, and then one for each part of the file.
-    fn with_file(self, body: Body) -> BoxStream<'static, Result<Bytes, Status>> {
-        let parts = try_unfold(Some(body), |body| async {
-            let Some(mut body) = body else { return Ok(None) };
+    fn with_file(
+        self,
+        body: Body,
+        last_sent: Arc<OnceLock<Bytes>>,
+    ) -> BoxStream<'static, Result<Bytes, Status>> {
+        let parts = try_unfold(Some((body, last_sent)), |state| async {
+            let Some((mut body, last_sent)) = state else { return Ok(None) };
             let data = body::next(&mut body).await?;
             let last = data.is_none();
             let part = v1::ImportFileRequest {
@@ -308,10 +358,25 @@ impl Draft {
             };
             let mut encoded = vec![0; PREFIX_BYTES];
             part.encode(&mut encoded).expect("a vector grows");
-            Ok(Some((framed(encoded), (!last).then_some(body))))
+            if last {
+                return Ok(Some((last_sent.get_or_init(|| framed(encoded)).clone(), None)));
+            }
+            Ok(Some((framed(encoded), Some((body, last_sent)))))
         });
         once(async { Ok(framed(self.encoded)) }).chain(parts).boxed()
     }
+}
+
+/// The value of `Accept-Encoding` for a request with a coding that its route does not take.
+fn wanted_codings(route: &HttpRoute, headers: &HeaderMap) -> Option<&'static str> {
+    let is_file = route.content == BodyContent::File;
+    let is_taken = |coding: &str| {
+        let is = |name: &str| name.eq_ignore_ascii_case(coding.trim());
+        is("") || is("identity") || is_file && FILE_CODINGS.into_iter().any(is)
+    };
+    let mut lists = headers.get_all(CONTENT_ENCODING).iter();
+    let are_taken = lists.all(|it| it.to_str().is_ok_and(|list| list.split(',').all(is_taken)));
+    (!are_taken).then_some(if is_file { "gzip, zstd" } else { "identity" })
 }
 
 /// Fills in the prefix of a message.

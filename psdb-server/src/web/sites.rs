@@ -21,7 +21,7 @@ use psdb::wire::status;
 use tonic::Status;
 
 use super::failure::{HttpRefusal, quoted};
-use super::{OriginCheck, openapi};
+use super::{OriginCheck, Proxies, openapi};
 use crate::access::write_refusal;
 use crate::metrics::name_of;
 use crate::tls::RemoteCaller;
@@ -33,6 +33,7 @@ pub(crate) struct Sites {
     hosts: Vec<String>,
     /// The other origins that may use it, as browsers write them.
     origins: Vec<String>,
+    pub(crate) proxies: Proxies,
 }
 
 impl Sites {
@@ -95,6 +96,12 @@ impl OriginCheck {
             return Some(status::from_error(if is_encrypted { &refusal } else { &plain }));
         }
 
+        // The files of the console have no data. They load anyway, and can say what is refused.
+        let path = request.uri().path();
+        if path == "/" || path == "/console" || path.starts_with("/console/") {
+            return None;
+        }
+
         let text = |name| request.headers().get(name).map(|it| it.to_str().unwrap_or_default());
         let host = request.uri().authority().map(Authority::as_str).or_else(|| text("host"));
         let host = host.unwrap_or_default();
@@ -106,8 +113,6 @@ impl OriginCheck {
             )));
         }
 
-        // A link from another site may open the console, which has no data in its files.
-        let path = request.uri().path();
         let has_data = path.starts_with("/v1/") && path != openapi::PATH;
         let is_foreign = match text("origin") {
             Some(origin) => !is_guest && !is_origin_of(host, is_encrypted, origin),
@@ -140,10 +145,11 @@ pub(super) fn preflight(asked: &HeaderMap) -> HeaderMap {
 
 /// Lets a guest read an answer.
 pub(super) fn share(headers: &mut HeaderMap, origin: HeaderValue) {
-    let exposed = HeaderValue::from_static("ETag, Retry-After, X-Request-Id, X-Skipped-Documents");
+    let exposed =
+        HeaderValue::from_static("ETag, Location, Retry-After, X-Request-Id, X-Skipped-Documents");
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(header::VARY, HeaderValue::from_static("Origin"));
+    headers.append(header::VARY, HeaderValue::from_static("Origin"));
 }
 
 /// Whether a page has come from `host`. A proxy may have ended its TLS.

@@ -59,6 +59,13 @@ pub(super) fn element(list: &FieldSchema, encoded: &[u8], out: &mut Vec<u8>) {
     value(&list.kind, Wire { number: 0, bytes: encoded }, out);
 }
 
+/// The value of a field that is a text, if the message has such a field.
+pub(super) fn text(message: &MessageSchema, name: &str, encoded: &[u8]) -> Option<String> {
+    let mut last = Wire::default();
+    each(message.field(name)?, encoded, |found| last = found);
+    Some(String::from_utf8_lossy(last.bytes).into_owned())
+}
+
 /// Appends any value.
 pub(super) fn write(value: &(impl Serialize + ?Sized), out: &mut Vec<u8>) {
     serde_json::to_writer(out, value).expect("memory accepts every write");

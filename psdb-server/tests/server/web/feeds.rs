@@ -196,3 +196,29 @@ async fn mistakes_name_their_field() {
         assert_eq!(found, expected, "{line} {body}: {answer:?}");
     }
 }
+
+#[tokio::test]
+async fn only_a_browser_that_connects_again_gets_200_after_a_gap() {
+    let (web, _node) = start(&[]).await;
+    web.json("PUT DB/feed", "").await;
+    let feed = web.json("GET DB/feed?with_token=true", "").await.last();
+    let token = feed["feed"]["token"].as_str().expect("a token");
+    web.json("DELETE DB/feed", "").await;
+    web.json("PUT DB/documents/a", "{}").await;
+    web.json("PUT DB/feed", "").await;
+
+    let resumed = &format!("Last-Event-ID: {token}");
+    let mut live =
+        Source::open(&web, &format!("live=true&after={token}"), &[EVENTS, resumed]).await;
+    assert!(live.line().await.contains(r#""begins_snapshot":true"#));
+    let plain = web.send("GET DB/changes", &[EVENTS, resumed], "").await;
+    assert!(plain.status == 200 && plain.body.starts_with("event: failure"), "{plain:?}");
+    assert!(plain.body.contains("FEED_GAP"));
+
+    for (query, header) in
+        [(format!("live=true&after={token}"), EVENTS), ("live=true".into(), resumed)]
+    {
+        let answer = web.send(&format!("GET DB/changes?{query}"), &[header], "").await;
+        assert_eq!(answer.end(), "409 FEED_GAP");
+    }
+}

@@ -5,6 +5,7 @@
 mod documents;
 mod feeds;
 mod guards;
+mod standards;
 mod streams;
 
 use serde_json::Value;

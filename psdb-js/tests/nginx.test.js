@@ -1,0 +1,152 @@
+// Proves that the API, the console and the client work behind nginx, also while nodes are killed.
+
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { stopAll, withPage } from "../../psdb-server/tests/console/browser.js";
+import {
+  ROOT,
+  run,
+  scratch,
+  start,
+  startDevServer,
+} from "../../psdb-server/tests/console/programs.js";
+import { connect } from "../src/index.js";
+import { freeAddress, startNginx, stopProxies } from "./proxy.js";
+
+after(stopAll);
+after(stopProxies);
+
+const node = await startDevServer("--masters", "1", "--workers", "1", "--shards", "2");
+const origin = await startNginx([node.address]);
+
+for (const [name, prefix] of [
+  ["root", ""],
+  ["prefixed", "/psdb"],
+]) {
+  const base = `${origin}${prefix}/v1/databases/${name}`;
+
+  test(`${name}: any id has a location that leads to its document`, async () => {
+    assert.equal((await fetch(base, { method: "PUT" })).status, 201);
+    for (const _id of ["a/b c?", "..", "ü%2F"]) {
+      const headers = { "Content-Type": "application/json" };
+      const body = JSON.stringify({ _id });
+      const made = await fetch(`${base}/documents`, { method: "POST", headers, body });
+      const location = new URL(made.headers.get("Location"), made.url);
+      assert.ok(location.href.startsWith(base), location.href);
+      assert.equal((await (await fetch(location)).json())._id, _id);
+      assert.equal((await fetch(location, { method: "DELETE" })).status, 200);
+    }
+  });
+
+  test(`${name}: an import goes on when it has progress to report`, async () => {
+    const database = connect(origin + prefix).database(name);
+    const line = `${JSON.stringify({ text: "x".repeat(2000) })}\n`;
+    let sent = 0;
+    // The node reports progress after a second, so the body lasts for longer than that.
+    async function* body() {
+      for (const end = Date.now() + 2500; Date.now() < end; sent += 100) {
+        yield Buffer.from(line.repeat(100));
+        await database.count();
+      }
+    }
+    const headers = { "Content-Type": "application/x-ndjson" };
+    const request = { method: "POST", headers, body: body(), duplex: "half" };
+    const lines = (await (await fetch(`${base}/import`, request)).text()).trim().split("\n");
+    assert.match(lines[0], /progress/);
+    assert.equal(JSON.parse(lines.at(-1)).summary.inserted, sent);
+  });
+
+  test(`${name}: the console shows documents, and fetches its files once`, async () => {
+    await withPage(async (page) => {
+      await page.goto(`${origin}${prefix}/#/db/${name}`);
+      await page.getByText("1–50").waitFor();
+      await page.reload();
+      await page.getByText("1–50").waitFor();
+      const files = await page.evaluate(() =>
+        performance.getEntriesByType("resource").filter((it) => /\.(js|css)$/.test(it.name)),
+      );
+      assert.ok(files.length > 40);
+      assert.ok(files.every((it) => !it.transferSize));
+    });
+  });
+}
+
+test("with nginx's own Host, the console names the option that it needs", async () => {
+  const plain = await startNginx([node.address], (site) => site.replace(/.* Host .*/, ""));
+  await withPage(async (page) => {
+    await page.goto(`${plain}/#/db/root`);
+    await page.getByText("--http-origins").first().waitFor();
+  });
+});
+
+/** Loads an example. The package is installed beside it. */
+async function example(name) {
+  const typescript = createRequire(join(ROOT, "psdb-server/tests/console/"))("typescript");
+  const source = readFileSync(join(ROOT, `psdb-js/examples/${name}.ts`), "utf8");
+  mkdirSync(join(scratch, "node_modules"));
+  symlinkSync(join(ROOT, "psdb-js"), join(scratch, "node_modules/psdb"));
+  writeFileSync(join(scratch, "example.mjs"), typescript.transpile(source, { target: "ES2023" }));
+  return import(join(scratch, "example.mjs"));
+}
+
+/** Starts three masters and three workers. Returns each with a function that restarts it. */
+async function startCluster() {
+  const nodes = {};
+  for (const name of ["m1", "m2", "m3", "w1", "w2", "w3"]) {
+    nodes[name] = { address: await freeAddress(), peers: await freeAddress() };
+  }
+  const masters = ["m1", "m2", "m3"];
+  const roles = {
+    m: [
+      "master",
+      "--shards",
+      "4",
+      "--peers",
+      masters.map((it) => `${it}=${nodes[it].peers}`).join(),
+    ],
+    w: ["worker", "--masters", masters.map((it) => nodes[it].peers).join()],
+  };
+  for (const [name, node] of Object.entries(nodes)) {
+    const own = ["--node-id", name, "--data-dir", name, "--listen", node.address];
+    node.start = () =>
+      (node.process = start("psdb-server", ...roles[name[0]], ...own, "--peer-listen", node.peers));
+    node.start();
+  }
+  const all = masters.map((it) => nodes[it].address).join();
+  return { nodes, healthy: () => run("psdb", "--masters", all, "status", "--wait", "1m") };
+}
+
+test("each count is stored once and seen live while three nodes are killed", async (t) => {
+  const { nodes, healthy } = await startCluster();
+  await healthy();
+  const proxy = await startNginx([nodes.w1.address, nodes.w2.address, nodes.w3.address]);
+  const [stop, counted] = [new AbortController(), new EventEmitter()];
+  const { count } = await example("counter");
+  const counting = count(`${proxy}/psdb`, stop.signal, () => counted.emit("count"));
+  async function progress() {
+    for (let n = 0; n < 40; n++) await Promise.race([once(counted, "count"), counting]);
+  }
+
+  // One of them has the live query, and each leads a shard at some time.
+  for (const node of [nodes.w1, nodes.w2, nodes.w3]) {
+    await progress();
+    node.process.child.kill("SIGKILL");
+    await progress();
+    node.start();
+    await healthy();
+  }
+  stop.abort();
+
+  const { acknowledged, stored, live } = await counting;
+  t.diagnostic(`${acknowledged.length} counts`);
+  assert.deepEqual(
+    stored.map((it) => it.n),
+    [0, ...acknowledged],
+  );
+  assert.equal(acknowledged.at(-1), new Set(acknowledged).size);
+  assert.deepEqual(live, stored);
+});
