@@ -51,7 +51,6 @@ pub mod operations;
 pub mod proto;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod relative_to;
-#[cfg(unix)]
 mod shared;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod tls;
@@ -66,7 +65,6 @@ pub use client::connect_with;
 pub use client::{ConnectOptions, Connector, connect};
 #[doc(no_inline)]
 pub use psdb_core::*;
-#[cfg(unix)]
 pub use shared::{OpenOptions, Shared, open, open_with};
 
 /// The README's examples are tests too.

@@ -2,21 +2,13 @@
 //! command say how to continue it.
 
 use std::ffi::c_int;
-use std::fs;
-use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::time::Duration;
 
 use psdb::files::remove_unfinished_and;
-use signal_hook::consts::{SIGHUP, SIGTERM};
-use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 use tokio::sync::Notify;
 
 use crate::shell::interrupt::OwnEnd;
-
-/// The longest [`TerminationDelay`]. An import waits five seconds for its last batch.
-const MAX_DELAY: Duration = Duration::from_secs(8);
 
 /// The signal that has come, or 0.
 static RECEIVED: AtomicI32 = AtomicI32::new(0);
@@ -70,7 +62,16 @@ impl GracefulStop {
 }
 
 /// Starts a thread that waits for SIGTERM and SIGHUP. The thread of an export may be blocked.
+#[cfg(unix)]
 pub(crate) fn watch_signals() {
+    use std::sync::Once;
+    use std::time::Duration;
+
+    use signal_hook::consts::{SIGHUP, SIGTERM};
+    use signal_hook::iterator::Signals;
+
+    /// The longest [`TerminationDelay`]. An import waits five seconds for its last batch.
+    const MAX_DELAY: Duration = Duration::from_secs(8);
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
         let ending = [SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal));
@@ -89,6 +90,10 @@ pub(crate) fn watch_signals() {
     });
 }
 
+/// Windows has no such signals.
+#[cfg(not(unix))]
+pub(crate) fn watch_signals() {}
+
 /// Ends the process. Its parent sees the same end as without a handler.
 fn end(signal: c_int) {
     remove_unfinished_and(|| drop(emulate_default_handler(signal)));
@@ -96,9 +101,10 @@ fn end(signal: c_int) {
 
 /// Whether the process was started with `signal` ignored, as `nohup` does. A handler would undo
 /// that. Safe code can ask only Linux, so on other systems SIGHUP counts as ignored.
+#[cfg(unix)]
 fn is_ignored(signal: c_int) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.map_or(signal == SIGHUP, |mask| mask & (1 << (signal - 1)) != 0)
+    mask.map_or(signal == signal_hook::consts::SIGHUP, |mask| mask & (1 << (signal - 1)) != 0)
 }

@@ -5,8 +5,10 @@
 
 use std::collections::HashMap;
 use std::io::{Read as _, Write as _};
-use std::os::fd::{AsRawFd as _, RawFd};
-use std::os::unix::net::UnixStream;
+#[cfg(not(unix))]
+use std::net::TcpStream as Socket;
+#[cfg(unix)]
+use std::os::unix::net::UnixStream as Socket;
 use std::sync::Arc;
 
 use pyo3::prelude::*;
@@ -21,8 +23,8 @@ use crate::process::{Local, Process};
 pub(crate) struct Bell(Local<Arc<Shared>>);
 
 struct Shared {
-    reader: UnixStream,
-    writer: UnixStream,
+    reader: Socket,
+    writer: Socket,
     running: Mutex<HashMap<u64, AbortHandle>>,
     ended: Mutex<Vec<(u64, Answer)>>,
 }
@@ -31,7 +33,7 @@ struct Shared {
 impl Bell {
     #[new]
     fn new(py: Python<'_>) -> PyResult<Bell> {
-        let (reader, writer) = UnixStream::pair()?;
+        let (reader, writer) = socket_pair()?;
         reader.set_nonblocking(true)?;
         writer.set_nonblocking(true)?;
         let shared = Shared { reader, writer, running: Mutex::default(), ended: Mutex::default() };
@@ -39,8 +41,12 @@ impl Bell {
     }
 
     /// The descriptor that is readable when `ended` has something to return.
-    fn fileno(&self, py: Python<'_>) -> PyResult<RawFd> {
-        Ok(self.shared(py)?.reader.as_raw_fd())
+    fn fileno(&self, py: Python<'_>) -> PyResult<u64> {
+        let reader = &self.shared(py)?.reader;
+        #[cfg(unix)]
+        return Ok(std::os::fd::AsRawFd::as_raw_fd(reader) as u64);
+        #[cfg(not(unix))]
+        return Ok(std::os::windows::io::AsRawSocket::as_raw_socket(reader));
     }
 
     fn start(&self, py: Python<'_>, number: u64, call: &Call) -> PyResult<()> {
@@ -90,6 +96,25 @@ impl Shared {
         drop(ended);
         if is_first {
             let _readable_if_full = (&self.writer).write(&[0]);
+        }
+    }
+}
+
+#[cfg(unix)]
+fn socket_pair() -> std::io::Result<(Socket, Socket)> {
+    Socket::pair()
+}
+
+#[cfg(not(unix))]
+fn socket_pair() -> std::io::Result<(Socket, Socket)> {
+    let listener = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0))?;
+    let writer = Socket::connect(listener.local_addr()?)?;
+    writer.set_nodelay(true)?;
+    loop {
+        // Another process may have connected first.
+        let (reader, from) = listener.accept()?;
+        if from == writer.local_addr()? {
+            return Ok((reader, writer));
         }
     }
 }

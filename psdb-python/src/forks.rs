@@ -12,6 +12,9 @@ use pyo3::prelude::*;
 use pyo3::types::{PyCFunction, PyDict};
 
 pub(crate) fn watch(py: Python<'_>) -> PyResult<()> {
+    if cfg!(not(unix)) {
+        return Ok(());
+    }
     register_with_c_library(py).or_else(|_no_ctypes| register_with_python(py))
 }
 

@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 
+#[cfg(unix)]
 use sd_notify::NotifyState;
 
 /// The node serves requests.
@@ -11,14 +12,17 @@ pub(crate) fn ready(line: &str) {
     if let Err(error) = writeln!(std::io::stdout(), "{line}") {
         tracing::warn!(%error, "could not write to standard output: {line}");
     }
+    #[cfg(unix)]
     notify(NotifyState::Ready);
 }
 
 /// The node has begun to stop.
 pub(crate) fn stopping() {
+    #[cfg(unix)]
     notify(NotifyState::Stopping);
 }
 
+#[cfg(unix)]
 fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(false, &[state]) {
         tracing::warn!(%error, "could not tell the service manager the state of this node");

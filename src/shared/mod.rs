@@ -10,37 +10,44 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `place` | what a [`Shared`] keeps of its member |
+//! | `alone` | takes the place of all these where there are no Unix sockets |
 //! | `member` | owns or joins, again and again |
 //! | `directory` | the locks and the socket in the directory |
 //! | `route` | the transport of the client |
 //! | `server`, `connection` | the two ends of the socket |
 //! | `frame` | what they send |
 //!
-//! Invariant: the owner is a [`Cluster`] that has the lock of the directory. No process ever takes
+//! Invariant: the owner is a `Cluster` that has the lock of the directory. No process ever takes
 //! that lock from another, so there are never two owners.
 
+#[cfg(any(test, not(unix)))]
+mod alone;
+#[cfg(unix)]
 mod connection;
+#[cfg(unix)]
 mod directory;
+#[cfg(unix)]
 mod frame;
+#[cfg(unix)]
 mod member;
+#[cfg(unix)]
+mod place;
+#[cfg(unix)]
 mod route;
+#[cfg(unix)]
 mod server;
 
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
 
 use psdb_core::env::{DiskStats, Env, fork};
-use psdb_core::{Client, ClientOptions, Cluster, Error, Outcome, Result};
-use tokio::sync::watch;
+use psdb_core::{Client, ClientOptions, Result};
 
-use directory::SharedDirectory;
-use member::DirectoryMember;
-use route::{OwnerRoute, RouteState};
-
-/// How long closing waits for the owner to hear that the queries of this process have stopped.
-const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+#[cfg(not(unix))]
+use alone::Place;
+#[cfg(unix)]
+use place::Place;
 
 /// The settings of [`open_with`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,29 +67,28 @@ pub struct OpenOptions {
 pub struct Shared {
     client: Client,
     env: Env,
-    route: Arc<OwnerRoute>,
-    /// The member ends when this is true or dropped.
-    stop: Arc<watch::Sender<bool>>,
+    place: Place,
 }
 
 /// Opens the embedded database in the directory `path`, or creates it there, and shares it with
 /// the other processes of this user that open it.
 ///
-/// The first process is the *owner*, and is as fast as with [`Cluster::open`]. The others send it
-/// their requests through a socket in the directory. When the owner ends or is killed, one of them
-/// takes over. Requests go on, and each write is applied once.
+/// The first process is the *owner*, and is as fast as with [`crate::Cluster::open`]. The others
+/// send it their requests through a socket in the directory. When the owner ends or is killed, one
+/// of them takes over. Requests go on, and each write is applied once.
 ///
 /// The database keeps to the directory that it has opened. If that is removed, its writes fail, and
 /// opening the path again returns a new database.
 ///
 /// Tasks of the caller's runtime serve the other processes. So the runtime needs its I/O driver,
-/// and must keep running.
+/// and must keep running. Windows lacks such sockets, so only one process can open it there.
 ///
 /// # Errors
 ///
-/// [`Error::DirectoryInUse`] when a process has the directory that does not share it, such as a
-/// server. [`Error::Unavailable`] when the owner is silent for 30 s, or has another protocol.
-/// [`Error::PermissionDenied`] when another user runs it. Otherwise as [`Cluster::open`].
+/// [`crate::Error::DirectoryInUse`] when a process has the directory that does not share it, such
+/// as a server. [`crate::Error::Unavailable`] when the owner is silent for 30 s, or has another
+/// protocol. [`crate::Error::PermissionDenied`] when another user runs it. Otherwise as
+/// [`crate::Cluster::open`].
 ///
 /// # Examples
 ///
@@ -113,35 +119,11 @@ pub async fn open(path: impl AsRef<Path>) -> Result<Shared> {
 ///
 /// As [`open`].
 pub async fn open_with(path: impl AsRef<Path>, options: OpenOptions) -> Result<Shared> {
-    Shared::open(path.as_ref(), options).await
+    let (client, env, place) = Place::open(path.as_ref(), options).await?;
+    Ok(Shared { client, env, place })
 }
 
 impl Shared {
-    async fn open(path: &Path, options: OpenOptions) -> Result<Shared> {
-        let directory = SharedDirectory::create(path).await?;
-        let env = directory.env().clone();
-        let (route, publisher) = OwnerRoute::new();
-        let (stop, stopped) = watch::channel(false);
-        let stop = Arc::new(stop);
-        let client = Cluster::embedded_client(
-            env.clone(),
-            directory.path(),
-            route.clone(),
-            options.client,
-            stop.clone(),
-        );
-
-        env.spawn(DirectoryMember::new(directory, options, publisher, stopped).run()).detach();
-        match route.until(|state| !matches!(state, RouteState::Searching(_))).await {
-            Some(RouteState::Failed(error) | RouteState::Closed(Err(error))) => Err(error),
-            Some(_) => Ok(Shared { client, env, route, stop }),
-            None => Err(Error::Internal {
-                reason: "opening was interrupted; the runtime needs its I/O driver".into(),
-                outcome: Outcome::NotApplied,
-            }),
-        }
-    }
-
     /// Returns a client. It and its databases stay valid when the owner changes.
     pub fn client(&self) -> Client {
         self.client.clone()
@@ -149,7 +131,7 @@ impl Shared {
 
     /// Whether the database runs here, so that requests need no other process.
     pub fn is_owner(&self) -> bool {
-        self.route.is_owner()
+        self.place.is_owner()
     }
 
     /// Closes the database in this process. An owner hands it over, and waits for no other process.
@@ -157,17 +139,9 @@ impl Shared {
     ///
     /// # Errors
     ///
-    /// [`Error::Storage`] when a disk fails at the last write.
+    /// [`crate::Error::Storage`] when a disk fails at the last write.
     pub async fn close(&self) -> Result<()> {
-        if !self.is_owner() {
-            let _expire = self.env.timeout(STOP_TIMEOUT, self.client.queries_stopped()).await;
-        }
-        self.stop.send_replace(true);
-        match self.route.until(|state| matches!(state, RouteState::Closed(_))).await {
-            Some(RouteState::Closed(closed)) => closed,
-            // Its runtime has ended, and has dropped the database.
-            _ => Ok(()),
-        }
+        self.place.close(&self.client, &self.env).await
     }
 
     /// How often this process has used the disk for the database.

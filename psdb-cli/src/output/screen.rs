@@ -177,8 +177,11 @@ impl Screen {
 
 /// Whether the terminal has a line that nothing has read yet.
 fn is_typed_ahead() -> bool {
-    let stdin = io::stdin();
-    stdin.is_terminal() && rustix::io::ioctl_fionread(&stdin).is_ok_and(|bytes| bytes > 0)
+    #[cfg(unix)]
+    let bytes = rustix::io::ioctl_fionread(io::stdin()).unwrap_or(0);
+    #[cfg(not(unix))]
+    let bytes = 0;
+    io::stdin().is_terminal() && bytes > 0
 }
 
 /// Whether there is a program with this name.

@@ -4,13 +4,8 @@
 //! Therefore the first write after it fails, which ends the command. On a terminal each line is
 //! written at once, since lines that wait in a buffer would still appear.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, LineWriter, Write};
-use std::os::fd::AsFd as _;
-use std::os::unix::fs::FileTypeExt as _;
-
-use tokio::io::Interest;
-use tokio::net::unix::pipe::Sender;
 
 use super::controls::Escaping;
 use crate::shell::interrupt;
@@ -31,7 +26,10 @@ pub(crate) fn terminal_at(path: &str) -> Option<impl Write + Send + use<>> {
         return None;
     }
     // A named pipe would end for its reader when it is closed here.
-    fs::metadata(path).ok().filter(|metadata| metadata.file_type().is_char_device())?;
+    #[cfg(unix)]
+    std::fs::metadata(path)
+        .ok()
+        .filter(|it| std::os::unix::fs::FileTypeExt::is_char_device(&it.file_type()))?;
     let terminal = File::options().write(true).open(path).ok().filter(File::is_terminal)?;
     Some(Escaping::new(Interruptible(LineWriter::new(terminal))))
 }
@@ -44,12 +42,15 @@ pub(super) fn terminal() -> Box<dyn Write + Send> {
 /// Returns when standard output is a pipe that has no reader any more. A command that has nothing
 /// to write would not notice that.
 pub(crate) async fn pipe_closed() {
-    // The checked conversion would make standard output non-blocking. This one fails for a file.
-    let copy = io::stdout().as_fd().try_clone_to_owned();
-    if let Ok(stdout) = copy.and_then(Sender::from_owned_fd_unchecked)
-        && stdout.ready(Interest::ERROR).await.is_ok()
+    #[cfg(unix)]
     {
-        return;
+        // The checked conversion would make the output non-blocking. This one fails for a file.
+        let copy = std::os::fd::AsFd::as_fd(&io::stdout()).try_clone_to_owned();
+        if let Ok(stdout) = copy.and_then(tokio::net::unix::pipe::Sender::from_owned_fd_unchecked)
+            && stdout.ready(tokio::io::Interest::ERROR).await.is_ok()
+        {
+            return;
+        }
     }
     std::future::pending::<()>().await;
 }

@@ -245,12 +245,14 @@ fn pager(environment: &impl Fn(&str) -> Option<String>) -> Option<String> {
 
 /// Measures the terminal. A terminal that does not know its size counts as an old one.
 fn terminal_size() -> ScreenSize {
-    match rustix::termios::tcgetwinsize(std::io::stdout()) {
-        Ok(size) if size.ws_col > 0 && size.ws_row > 0 => {
-            ScreenSize { columns: size.ws_col.into(), lines: size.ws_row.into() }
-        }
-        _ => ScreenSize { columns: 80, lines: 24 },
+    #[cfg(unix)]
+    if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stdout())
+        && size.ws_col > 0
+        && size.ws_row > 0
+    {
+        return ScreenSize { columns: size.ws_col.into(), lines: size.ws_row.into() };
     }
+    ScreenSize { columns: 80, lines: 24 }
 }
 
 /// Decides where the database is. `in_config` has the masters and the directory of `psdb.toml`.

@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Once};
 
 use signal_hook::consts::SIGINT;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 use crate::exit::Exit;
@@ -168,7 +167,11 @@ fn listen() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
         // If no handler can be installed, Ctrl-C still ends the process as usual.
-        let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return };
+        #[cfg(unix)]
+        let interrupts = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt());
+        #[cfg(not(unix))]
+        let interrupts = tokio::signal::windows::ctrl_c();
+        let Ok(mut interrupts) = interrupts else { return };
         let _ = signal_hook::flag::register(SIGINT, Arc::clone(&IS_NEW));
         tokio::spawn(async move {
             while interrupts.recv().await.is_some() {

@@ -18,7 +18,10 @@ class _Calls:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.bell = Bell()
         self.waiting: dict[int, asyncio.Future[Any]] = {}
-        loop.add_reader(self.bell.fileno(), self._answer)
+        try:
+            loop.add_reader(self.bell.fileno(), self._answer)
+        except NotImplementedError:
+            raise RuntimeError("psdb.aio needs a loop such as asyncio.SelectorEventLoop") from None
 
     def _answer(self) -> None:
         for number, has_succeeded, result in self.bell.ended():

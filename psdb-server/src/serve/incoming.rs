@@ -15,7 +15,6 @@
 
 use std::future::ready;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ pub(crate) fn incoming(
 
     let admitted = accepted.filter_map(move |accepted| match accepted {
         Ok(connection) => {
-            let is_refused = connection.as_raw_fd() as u64 >= first_reserved;
+            let is_refused = descriptor_of(&connection).is_some_and(|it| it >= first_reserved);
             // One warning is enough for all connections that are refused in sequence.
             if is_refused && !refusing.swap(is_refused, Ordering::Relaxed) {
                 tracing::warn!(
@@ -76,6 +75,18 @@ pub(crate) fn incoming(
         Err(error) => Either::Left(ready(Some(Err(error)))),
     });
     Box::pin(admitted)
+}
+
+/// `None` on Windows, where sockets take nothing from files.
+#[allow(clippy::unnecessary_wraps, reason = "it depends on the system")]
+fn descriptor_of(connection: &TcpStream) -> Option<u64> {
+    #[cfg(unix)]
+    return Some(std::os::fd::AsRawFd::as_raw_fd(connection) as u64);
+    #[cfg(not(unix))]
+    {
+        let _has_a_handle = connection;
+        None
+    }
 }
 
 /// Keeps few unsent bytes in the system. With megabytes there, a slow reader would need minutes
