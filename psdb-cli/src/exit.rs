@@ -54,12 +54,6 @@ impl Exit {
     }
 }
 
-impl From<Exit> for std::process::ExitCode {
-    fn from(exit: Exit) -> Self {
-        Self::from(exit.0)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     //! Proves that every class of errors has its documented exit code.

@@ -37,6 +37,7 @@ mod paths;
 mod process;
 mod reply;
 mod rows;
+mod shell;
 mod specs;
 mod transactions;
 mod users;
@@ -73,6 +74,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_names, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_texts, module)?)?;
+    module.add_function(wrap_pyfunction!(shell::shell, module)?)?;
     #[cfg(debug_assertions)]
     module.add_function(wrap_pyfunction!(call::planted_panic, module)?)?;
     Ok(())

@@ -471,6 +471,10 @@ impl Output {
         if let Some(help) = failure.help() {
             let _ = writeln!(self.err, "{help}");
         }
+        let said = format!("{} {}", failure.message(), failure.help().unwrap_or_default());
+        if let Some(page) = crate::pages::named_in(&said) {
+            let _ = writeln!(self.err, "that page is {}", printable(&page.to_string_lossy()));
+        }
         if let Some(suggestion) = self.suggestion.take() {
             let _ = writeln!(self.err, "{}", printable(&suggestion));
         }

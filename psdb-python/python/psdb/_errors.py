@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import Any, Literal
 
+from ._manual import point_to_page
+
 
 class Error(Exception):
     """Something went wrong in PSDB. `docs/errors.md` lists all reasons.
@@ -182,4 +184,5 @@ def of_database(
     error = (_BY_REASON.get(reason) or _BY_CODE.get(code, Internal))(message)
     error.reason, error.code, error.outcome = reason, code, outcome
     error.retryable, error.details = retryable, details
+    point_to_page(error)
     return error
