@@ -9,6 +9,7 @@ import { button } from "./controls.js";
 import { databaseView } from "./database-view.js";
 import { fill, h } from "./dom.js";
 import { discardDraftsOfOthers } from "./drafts.js";
+import { logo } from "./icons.js";
 import { listenForKeys } from "./keyboard.js";
 import { succession } from "./loading.js";
 import { logIn, takeSecret } from "./login.js";
@@ -37,8 +38,7 @@ async function start() {
     setSession(await call("GET", "v1/session", { signal }));
   } catch (error) {
     if (signal.aborted) return;
-    const logo = h("img", { src: "console/logo.svg", alt: "PSDB", width: 48, height: 48 });
-    fill(root, h("main", "gate", logo, errorNotice(error, button("Try again", start))));
+    fill(root, h("main", "gate", logo(48, "PSDB"), errorNotice(error, button("Try again", start))));
     // The user may open the link with the secret in another tab.
     addEventListener("storage", start, { signal });
     return;

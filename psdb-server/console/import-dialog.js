@@ -6,7 +6,7 @@ import { announceWrite } from "./document-api.js";
 import { fill, h } from "./dom.js";
 import { counted, number, sentence, shorten, size } from "./format.js";
 import { loader, succession } from "./loading.js";
-import { errorNotice, lateNotice, notice } from "./notices.js";
+import { errorNotice, lateNotice, notice, siteNotice } from "./notices.js";
 import { upload } from "./upload.js";
 
 /** @import { Params } from "./router.js" */
@@ -183,7 +183,7 @@ async function previewPart(file) {
  */
 function previewView(report, partial) {
   const { error, fields, summary } = report;
-  if (error) return [notice("bad", sentence(error.message)), remarks(report)];
+  if (error) return [siteNotice(error) ?? notice("bad", sentence(error.message)), remarks(report)];
 
   const documents = counted(summary?.read ?? 0, "document");
   const rows = fields
@@ -275,6 +275,9 @@ async function run(dialog, database, file, options, nextStep) {
 
 /** @param {Report} report */
 function outcome({ error, summary, documents }) {
+  const refusal = error && siteNotice(error);
+  if (refusal) return refusal;
+
   const problem = sentence(error?.message ?? "");
   if (!summary) {
     const untouched = error?.outcome === "not_applied" && !documents;

@@ -5,7 +5,7 @@ import { badge, iconButton } from "./controls.js";
 import { ask } from "./dialog.js";
 import { h, patch } from "./dom.js";
 import { discardAllDrafts, hasDrafts } from "./drafts.js";
-import { icon } from "./icons.js";
+import { icon, logo } from "./icons.js";
 import { showKeys, withKey } from "./keyboard.js";
 import { databaseLink, route } from "./router.js";
 import { maySeeCluster, session } from "./session.js";
@@ -57,7 +57,7 @@ export function navigation(signal) {
     h(
       "div",
       "brand",
-      h("img", { src: "console/logo.svg", alt: "", width: 28, height: 28 }),
+      logo(28),
       h("span", {}, "PSDB"),
       h("small", {}, session?.version),
       session?.dev && badge("dev", "good"),

@@ -7,7 +7,7 @@ import { icon } from "./icons.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { IconName } from "./icons.js" */
-/** @import { Skipped } from "./messages.js" */
+/** @import { Failure, Skipped } from "./messages.js" */
 
 const TOAST_MILLIS = 4000;
 
@@ -64,6 +64,9 @@ export function errorNotice(error, action) {
     );
   }
 
+  const refusal = error instanceof ApiError && siteNotice(error, action);
+  if (refusal) return refusal;
+
   const text = sentence(shorten(error instanceof Error ? error.message : String(error), 2000));
   if (error instanceof UnknownOutcome) {
     return notice(
@@ -74,6 +77,34 @@ export function errorNotice(error, action) {
     );
   }
   return notice("bad", text, null, action);
+}
+
+/**
+ * Explains the refusal of this page's address, if the failure is one.
+ * @param {Failure} failure
+ * @param {Child} [action]
+ */
+export function siteNotice({ reason, message }, action) {
+  if (reason === "FOREIGN_ORIGIN") {
+    const advice = [
+      "It takes this page for another site, usually because a proxy does not pass on the header Host. ",
+      "Some views may still load, but queries and writes are refused. Start the node with ",
+      h("code", {}, `--http-origins ${location.origin}`),
+      ", or let the proxy pass on Host.",
+    ];
+    return notice("bad", "The node refuses requests from this address", advice, action);
+  }
+
+  if (reason === "FOREIGN_HOST") {
+    const advice = [
+      "Start the node with ",
+      h("code", {}, `--http-hosts ${location.hostname}`),
+      ". If a proxy replaces the header Host, add the name that the node reports: ",
+      shorten(message, 300),
+    ];
+    return notice("bad", "The node does not know this host name", advice, action);
+  }
+  return undefined;
 }
 
 /** @param {Skipped | undefined} skipped */
