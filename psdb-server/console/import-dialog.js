@@ -4,6 +4,7 @@ import { badge, button, checkbox, labelled, select, table } from "./controls.js"
 import { ask, openDialog } from "./dialog.js";
 import { announceWrite } from "./document-api.js";
 import { fill, h } from "./dom.js";
+import { headOf } from "./file-head.js";
 import { counted, number, sentence, shorten, size } from "./format.js";
 import { loader, succession } from "./loading.js";
 import { errorNotice, lateNotice, notice, siteNotice } from "./notices.js";
@@ -14,7 +15,6 @@ import { upload } from "./upload.js";
 
 /** @typedef {ReturnType<typeof openDialog>} Dialog */
 
-const PREVIEW_BYTES = 1 << 20;
 /** A larger file that cannot be cut has a preview only on request. */
 const WHOLE_PREVIEW_BYTES = 16 << 20;
 const MAX_FIELDS = 200;
@@ -71,7 +71,7 @@ export function openImport(database, file) {
   function showPreview(whole = false) {
     load(
       async (signal) => {
-        const part = whole ? file : await previewPart(file);
+        const part = whole ? file : await previewPart(file, options.values());
         if (!part) return [button("Preview the whole file", () => showPreview(true))];
         const report = await upload(
           database,
@@ -164,17 +164,12 @@ function shellOption(name) {
 }
 
 /**
- * Returns the first lines of a file that has lines, else all of a small file, else nothing.
+ * Returns the beginning of a file that can be cut, else all of a small file, else nothing.
  * @param {File} file
+ * @param {Params} options
  */
-async function previewPart(file) {
-  if (file.size > PREVIEW_BYTES && /\.(csv|tsv|ndjson|jsonl)$/i.test(file.name)) {
-    const bytes = new Uint8Array(await file.slice(0, PREVIEW_BYTES).arrayBuffer());
-    const end = bytes.lastIndexOf("\n".charCodeAt(0)) + 1;
-    // A zero shows UTF-16 or compression, where that byte need not end a line.
-    if (end && !bytes.includes(0)) return file.slice(0, end);
-  }
-  return file.size <= WHOLE_PREVIEW_BYTES ? file : undefined;
+async function previewPart(file, options) {
+  return (await headOf(file, options)) ?? (file.size <= WHOLE_PREVIEW_BYTES ? file : undefined);
 }
 
 /**
