@@ -1,6 +1,7 @@
 // Groups as a bar chart. The servers sort and limit them, so any number of groups is one short answer.
 
 import { ApiError, call, collect } from "./api.js";
+import { KEY_SOURCE, chartSteps, groupFilter } from "./chart-query.js";
 import { button, checkbox, labelled, select, submitButton } from "./controls.js";
 import { h } from "./dom.js";
 import { saveFile } from "./download.js";
@@ -10,18 +11,18 @@ import { icon } from "./icons.js";
 import { JsonNumber, print } from "./json.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
-import { filterWarning, literal, operand, source } from "./lambda.js";
+import { filterWarning, source } from "./lambda.js";
 import { loader } from "./loading.js";
 import { emptyState, notice, skippedNotice } from "./notices.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
 import { inlineValue } from "./value-view.js";
 
+/** @import { Chart } from "./chart-query.js" */
 /** @import { Context, Tab } from "./database-view.js" */
 /** @import { Json } from "./json.js" */
 /** @import { Description, Results } from "./messages.js" */
 
 const MAX_GROUPS = 50;
-const MAX_LINK_LENGTH = 4000;
 const MEASURES = {
   count: "Count",
   sum: "Sum",
@@ -32,8 +33,6 @@ const MEASURES = {
 };
 const ORDERS = { largest: "Largest first", smallest: "Smallest first", key: "By group" };
 const FLOATS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 6 });
-
-/** @typedef {ReturnType<typeof currentChart>} Chart */
 
 /**
  * @param {Context} context
@@ -121,6 +120,7 @@ export function chartTab({ name, path, signal, describe }) {
   return { element: h("div", "stack", form, content), update, reload };
 }
 
+/** @returns {Chart} */
 function currentChart() {
   const { group = "", filter = "", of = "", each, measure = "", order = "" } = route().params;
   return {
@@ -140,7 +140,9 @@ function currentChart() {
  */
 async function readGroups(path, chart, signal) {
   try {
-    return await collect(`${path}/pipeline`, { steps: steps(chart) }, signal);
+    // One more shows whether there are others.
+    const steps = chartSteps(chart, MAX_GROUPS + 1, true);
+    return await collect(`${path}/pipeline`, { steps }, signal);
   } catch (error) {
     if (error instanceof ApiError && error.reason === "INVALID_QUERY") {
       // The error of a pipeline names only a step. That of a query names the lambda.
@@ -150,22 +152,6 @@ async function readGroups(path, chart, signal) {
     }
     throw error;
   }
-}
-
-/** @param {Chart} chart */
-function steps({ group, filter, of, each, measure, order }) {
-  const keys = [{ name: "group", value: each ? 'lambda d: d["(element)"]' : source(group) }];
-  const aggregates = [{ name: measure, [measure]: measure === "count" ? {} : source(of) }];
-  return [
-    source(filter) && { filter: source(filter) },
-    each && { unnest: { list: source(group), name: "(element)" } },
-    { group: { keys, aggregates } },
-    order !== "key" && {
-      sort: { keys: [{ key: `lambda g: g["${measure}"]`, descending: order === "largest" }] },
-    },
-    // One more shows whether there are others.
-    { limit: MAX_GROUPS + 1 },
-  ].filter(Boolean);
 }
 
 /** @param {Description} description */
@@ -212,6 +198,7 @@ function render(database, chart, { results, skipped, note }) {
 
   const bars = groups.map((group, position) => {
     const key = group.get("group") ?? null;
+    const filter = groupFilter(chart, group);
     const length = lengths[position];
     const bar = h("span", {
       class: length < 0 ? "bar negative" : "bar",
@@ -223,7 +210,7 @@ function render(database, chart, { results, skipped, note }) {
       {},
       h(
         "a",
-        { href: documentsLink(database, chart, key) },
+        { href: filter && databaseLink(database, "", { filter }) },
         h("span", "clip", inlineValue(key)),
         h("span", {}, bar),
         h("span", "clip numeric", amount(values[position])),
@@ -235,9 +222,10 @@ function render(database, chart, { results, skipped, note }) {
     results.length > MAX_GROUPS
       ? `The first ${MAX_GROUPS} groups`
       : counted(groups.length, "group");
+  const saved = groups.map((it) => new Map([...it].filter(([name]) => name !== KEY_SOURCE)));
   const download = button(
     [icon("download"), "Download"],
-    () => saveFile(`${database}-groups.json`, new Blob([print(groups), "\n"])),
+    () => saveFile(`${database}-groups.json`, new Blob([print(saved), "\n"])),
     "quiet",
   );
   return [
@@ -263,28 +251,4 @@ function amount(value) {
     { title: value.text },
     /e/i.test(value.text) ? value.text : FLOATS.format(Number(value.text)),
   );
-}
-
-/**
- * Returns the link to the documents of a group.
- * @param {string} database
- * @param {Chart} chart
- * @param {Json} key
- */
-function documentsLink(database, { group, filter, each }, key) {
-  // A time arrives as its text, which does not equal it in a lambda.
-  if (
-    typeof key === "string" &&
-    /^\d{4}-\d\d-\d\d/.test(key) &&
-    /\b(date|datetime)[.(]/.test(group)
-  )
-    return undefined;
-
-  const condition = each
-    ? `${literal(key)} in ${operand(group)}`
-    : `${operand(group)} == ${literal(key)}`;
-  if (condition.length > MAX_LINK_LENGTH) return undefined;
-  return databaseLink(database, "", {
-    filter: source(filter) ? `${operand(filter)} and ${condition}` : condition,
-  });
 }

@@ -37,8 +37,11 @@ export function source(text = "") {
  */
 export function operand(text) {
   const body = text.replace(/^\s*lambda\s+d\s*:/, "").trim();
-  if (hasPrefix(body)) return `(${body})(d)`;
-  return /^[\w.[\]"']+$/.test(body) ? body : `(${body})`;
+  // A comment would take the closing bracket with it.
+  const hasComment = tokens(body).some((it) => it.kind === "plain" && it.text.includes("#"));
+  const enclosed = hasComment ? `(${body}\n)` : `(${body})`;
+  if (hasPrefix(body)) return `${enclosed}(d)`;
+  return /^[\w.[\]"']+$/.test(body) ? body : enclosed;
 }
 
 /**
