@@ -1,8 +1,9 @@
 // Groups as a bar chart. The servers sort and limit them, so any number of groups is one short answer.
 
-import { ApiError, call, collect } from "./api.js";
+import { ApiError, call, collect, databasePath } from "./api.js";
 import { KEY_SOURCE, chartSteps, groupFilter } from "./chart-query.js";
 import { button, checkbox, labelled, select, submitButton } from "./controls.js";
+import { curlButton } from "./curl.js";
 import { h } from "./dom.js";
 import { saveFile } from "./download.js";
 import { chartParams, fieldName } from "./fields-tab.js";
@@ -228,12 +229,15 @@ function render(database, chart, { results, skipped, note }) {
     () => saveFile(`${database}-groups.json`, new Blob([print(saved), "\n"])),
     "quiet",
   );
+  const curl = curlButton(`${databasePath(database)}/pipeline`, () => ({
+    steps: chartSteps(chart, MAX_GROUPS, false),
+  }));
   return [
     ...warnings,
     h(
       "section",
       "card chart",
-      h("div", "row spread", h("h2", {}, title), download),
+      h("div", "row spread", h("h2", {}, title), h("div", "row", download, curl)),
       h("ol", { "aria-label": "Groups" }, bars),
     ),
   ];

@@ -60,6 +60,18 @@ export function checkbox(text) {
   return { input, element: h("label", "checkbox", input, text) };
 }
 
+/**
+ * A field that only shows a text, and selects it when it gets the focus.
+ * @param {string} text
+ * @param {number} rows
+ */
+export function textToCopy(text, rows) {
+  const field = h("textarea", { class: "to-copy", rows, readonly: true, spellcheck: "false" });
+  field.value = text;
+  field.addEventListener("focus", () => field.select());
+  return field;
+}
+
 /** @param {Record<string, string>} options the text of each value */
 export function select(options) {
   return h(

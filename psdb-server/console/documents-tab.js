@@ -2,6 +2,7 @@
 
 import { call, collect } from "./api.js";
 import { button, iconButton } from "./controls.js";
+import { curlButton } from "./curl.js";
 import { fill, h, patch, rememberFocus } from "./dom.js";
 import { askDownload } from "./download.js";
 import { counted, number } from "./format.js";
@@ -207,7 +208,7 @@ export function documentsTab(context) {
   const toolbar = h(
     "div",
     "row",
-    [views, live.control, history, download],
+    [views, live.control, history, download, curlButton(`${path}/query`, currentQuery)],
     h("div", "row pager", total, range, h("div", {}, previous, next)),
   );
   return {
