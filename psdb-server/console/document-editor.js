@@ -3,7 +3,7 @@
 // The text is a draft until it is saved or the user discards it. After a conflict the stored
 // document appears beside it, and the next save is conditional on that one.
 
-import { badge, button, form, labelled, submitButton } from "./controls.js";
+import { badge, button, form, submitButton } from "./controls.js";
 import { ask } from "./dialog.js";
 import { differences } from "./difference.js";
 import { announceWrite, documentWriter, isConflict, readDocument } from "./document-api.js";
@@ -11,6 +11,7 @@ import { fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
 import { shorten } from "./format.js";
 import { JsonError, parse, print } from "./json.js";
+import { jsonInput } from "./json-input.js";
 import { notice } from "./notices.js";
 import { jsonView } from "./value-view.js";
 
@@ -30,13 +31,12 @@ const MAX_DIFFERENCES = 12;
 export function documentEditor(database, id, start, done) {
   const writes = documentWriter(database);
   const draft = draftOf(database, id);
-  const input = h("textarea", {
-    class: "document",
-    spellcheck: "false",
-    autocapitalize: "off",
-    autocorrect: "off",
-    oninput: keep,
-  });
+  const mine = jsonInput(
+    id ? "Your version" : "Document",
+    start.text,
+    id ? undefined : "A document without an _id gets one.",
+  );
+  const { input } = mine;
   const note = h("div", {}, draft.get() && notice("warning", "This is your unsaved draft"));
   const theirs = h("section", { class: "field theirs", "aria-label": "Their version" });
   const submit = submitButton(id ? "Save" : "Insert");
@@ -70,10 +70,7 @@ export function documentEditor(database, id, start, done) {
       done(savedId);
       announceWrite();
     } catch (error) {
-      if (error instanceof JsonError) {
-        input.setSelectionRange(error.offset, error.offset);
-        input.focus();
-      }
+      if (error instanceof JsonError) return mine.showError();
       if (!id || !isConflict(error)) throw error;
       showConflict(await readDocument(database, id));
     } finally {
@@ -125,20 +122,15 @@ export function documentEditor(database, id, start, done) {
     );
   }
 
-  const mine = labelled(
-    id ? "Your version" : "Document",
-    input,
-    id ? undefined : "A document without an _id gets one.",
-  );
   const element = form(
     save,
-    [note, h("div", "versions", mine, theirs)],
+    [note, h("div", "versions", mine.element, theirs)],
     [button("Cancel", cancel), submit],
   );
 
   const caret = "{\n  ".length;
-  input.value = start.text;
   input.setSelectionRange(caret, caret);
+  input.addEventListener("input", keep);
   input.addEventListener("keydown", (event) => {
     // A key pressed twice must not replace the other version unseen.
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && base === start.base)
