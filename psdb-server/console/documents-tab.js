@@ -16,6 +16,7 @@ import { emptyState, skippedNotice } from "./notices.js";
 import { currentQuery, queryForm } from "./query-form.js";
 import { resultsAsJson, resultsAsTable } from "./results-view.js";
 import { NO_PANEL, linkWith, route } from "./router.js";
+import { selection } from "./selection.js";
 import { may } from "./session.js";
 
 /** @import { Context, Tab } from "./database-view.js" */
@@ -40,6 +41,7 @@ export function documentsTab(context) {
   const content = h("div", "stack");
   const load = loader(content, signal, form.showError);
   const loadTotal = loader(total, signal);
+  const selected = selection(name);
   const live = liveSwitch(context, refresh);
 
   /** The beginnings of all pages up to the present one. A token only leads forward. */
@@ -151,10 +153,16 @@ export function documentsTab(context) {
 
   /** @param {Results} answer */
   function render({ results, skipped }) {
-    const show = asJson ? resultsAsJson : resultsAsTable;
+    const stored = !currentQuery().select;
+    const selectable = stored && !asJson && may("write", name);
+    const ticks = selected.offer(selectable ? results : []);
+    if (!results.length) return [skippedNotice(skipped), nothing()];
     return [
       skippedNotice(skipped),
-      results.length ? show(results, !currentQuery().select) : nothing(),
+      asJson
+        ? resultsAsJson(results, stored)
+        : resultsAsTable(results, stored, selectable ? ticks : undefined),
+      selected.element,
     ];
   }
 

@@ -45,7 +45,11 @@ export function listenForKeys() {
   addEventListener("keydown", (event) => {
     // AltGr, which some layouts need for brackets, arrives as Ctrl with Alt.
     if (event.metaKey || (event.ctrlKey && !event.altKey)) return;
-    if (event.target instanceof Element && event.target.matches("input, textarea, select")) return;
+    if (
+      event.target instanceof Element &&
+      event.target.matches("input:not([type=checkbox]), textarea, select")
+    )
+      return;
     const scope = [...document.querySelectorAll("dialog[open]")].at(-1) ?? document;
 
     if (event.key === "j" || event.key === "k") {

@@ -10,6 +10,7 @@ import { NO_PANEL, go, linkWith, route } from "./router.js";
 import { inlineValue, jsonView } from "./value-view.js";
 
 /** @import { Json, JsonObject } from "./json.js" */
+/** @import { Ticks } from "./selection.js" */
 
 const MAX_COLUMNS = 30;
 const JSON_LINES = 30;
@@ -31,15 +32,16 @@ export function resultsAsJson(results, stored) {
 /**
  * @param {Json[]} results
  * @param {boolean} stored as above
+ * @param {Ticks} [ticks]
  */
-export function resultsAsTable(results, stored) {
+export function resultsAsTable(results, stored, ticks) {
   const objects = results.every((it) => it instanceof Map)
     ? results
     : results.map((it) => new Map([["value", it]]));
   const { columns, omitted } = chooseColumns(objects, stored);
   const numeric = columns.flatMap((name, column) =>
     objects.every((it) => (it.get(name) ?? null) === null || it.get(name) instanceof JsonNumber)
-      ? [column]
+      ? [ticks ? column + 1 : column]
       : [],
   );
 
@@ -50,10 +52,21 @@ export function resultsAsTable(results, stored) {
       return value !== undefined && inlineValue(value);
     }),
   );
-  const element = table("Results", columns.map(stored ? sortLink : heading), rows, numeric);
+  const headings = columns.map(stored ? sortLink : heading);
+  if (ticks) {
+    headings.unshift(ticks.heading);
+    rows.forEach((cells, row) => cells.unshift(ticks.cells[row]));
+  }
+
+  const element = table("Results", headings, rows, numeric);
   element.classList.add("results");
   element.addEventListener("click", ({ target }) => {
-    if (!(target instanceof Element) || target.closest("a") || getSelection()?.toString()) return;
+    if (
+      !(target instanceof Element) ||
+      target.closest("a, td:has(.tick)") ||
+      getSelection()?.toString()
+    )
+      return;
     const link = target.closest("tbody tr")?.querySelector("a");
     if (link) go(link.hash);
   });
