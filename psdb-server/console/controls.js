@@ -54,6 +54,11 @@ export function labelled(text, control, hint) {
   );
 }
 
+/** A field for a name or a path, which the browser must not correct. */
+export function nameInput(required = true) {
+  return h("input", { required, autocapitalize: "off", autocomplete: "off", spellcheck: "false" });
+}
+
 /** @param {string} text */
 export function checkbox(text) {
   const input = h("input", { type: "checkbox" });

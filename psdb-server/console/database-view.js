@@ -3,6 +3,7 @@
 import { call, databasePath } from "./api.js";
 import { catalog, refreshCatalog, watchCatalog } from "./catalog.js";
 import { chartTab } from "./chart-tab.js";
+import { constraintsTab } from "./constraints-tab.js";
 import { button } from "./controls.js";
 import { openDocument } from "./document-panel.js";
 import { documentsTab } from "./documents-tab.js";
@@ -43,6 +44,7 @@ const TABS = [
   { id: "plan", title: "Plan", create: planTab },
   { id: "fields", title: "Fields", create: fieldsTab },
   { id: "indexes", title: "Indexes", create: indexesTab },
+  { id: "constraints", title: "Constraints", create: constraintsTab },
   { id: "manage", title: "Manage", create: manageTab },
 ];
 const SAMPLE_DOCUMENTS = 1000;

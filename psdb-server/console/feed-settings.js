@@ -1,22 +1,20 @@
 // Switches the feed of a database on and off, and shows its retention and what it keeps.
 
 import { call, databasePath, writer } from "./api.js";
-import { badge, button, labelled, select } from "./controls.js";
+import { badge, button } from "./controls.js";
 import { ask } from "./dialog.js";
 import { h, patch } from "./dom.js";
 import { counted, size, time } from "./format.js";
 import { poll } from "./loading.js";
 import { errorNotice, notice, toast } from "./notices.js";
+import { AGES, ageText, quantity } from "./quantity.js";
 import { may } from "./session.js";
 
 /** @import { Context } from "./database-view.js" */
 /** @import { Feed } from "./messages.js" */
 
-/** @typedef {Record<string, number>} Units the smallest first */
-
 const POLL_MILLIS = 5000;
 const DEFAULT_RETENTION = { max_age_millis: 86_400_000, max_bytes: 2 ** 30 };
-const AGES = { seconds: 1000, minutes: 60_000, hours: 3_600_000, days: 86_400_000 };
 const SIZES = { KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30 };
 const PURPOSE = "Live lists, history and undo need the feed. It keeps changes only while it is on.";
 
@@ -92,10 +90,9 @@ export function feedOffNotice(database, retry) {
 
 /** @param {Feed} feed */
 function describe({ changes, bytes, since, max_age_millis, max_bytes }) {
-  const [unit, millis] = unitOf(max_age_millis, AGES);
   return [
     `It has ${counted(changes, "change")} (${size(bytes)}) since ${time(since)}.`,
-    `It keeps ${counted(max_age_millis / millis, unit.slice(0, -1))} or ${size(max_bytes)}, whichever is less.`,
+    `It keeps ${ageText(max_age_millis)} or ${size(max_bytes)}, whichever is less.`,
   ];
 }
 
@@ -121,39 +118,4 @@ function askRetention(database, feed, done) {
     await write("PUT", `${databasePath(database)}/feed`, { body });
     done();
   });
-}
-
-/**
- * The fields for a number and its unit.
- * @param {string} label
- * @param {number} value
- * @param {Units} units
- */
-function quantity(label, value, units) {
-  const [name, factor] = unitOf(value, units);
-  const input = h("input", {
-    type: "number",
-    min: 0,
-    step: "any",
-    required: true,
-    value: value / factor,
-  });
-  const unit = select(Object.fromEntries(Object.keys(units).map((it) => [it, it])));
-  unit.value = name;
-  unit.setAttribute("aria-label", `Unit of ${label.toLowerCase()}`);
-
-  return {
-    element: h("div", "quantity", labelled(label, input), unit),
-    value: () => Math.round(input.valueAsNumber * units[unit.value]),
-  };
-}
-
-/**
- * Returns the largest unit in which a value is whole, or else the smallest.
- * @param {number} value
- * @param {Units} units
- */
-function unitOf(value, units) {
-  const entries = Object.entries(units);
-  return entries.findLast(([, factor]) => value % factor === 0) ?? entries[0];
 }

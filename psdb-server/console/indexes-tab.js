@@ -1,14 +1,13 @@
 // Lists, creates and drops the indexes of a database.
 
-import { call, lastSegment, writer } from "./api.js";
-import { badge, button, checkbox, labelled, meter, table } from "./controls.js";
-import { ask } from "./dialog.js";
+import { call } from "./api.js";
+import { badge, button, meter, table } from "./controls.js";
 import { h, patch } from "./dom.js";
 import { number } from "./format.js";
 import { icon } from "./icons.js";
-import { hasPrefix } from "./lambda.js";
+import { askDropIndex, askIndex } from "./index-dialogs.js";
 import { poll } from "./loading.js";
-import { emptyState, errorNotice, toast } from "./notices.js";
+import { emptyState, errorNotice } from "./notices.js";
 import { may } from "./session.js";
 
 /** @import { Context, Tab } from "./database-view.js" */
@@ -20,7 +19,8 @@ const POLL_MILLIS = 2000;
  * @param {Context} context
  * @returns {Tab}
  */
-export function indexesTab({ name, path, signal }) {
+export function indexesTab(context) {
+  const { name, path, signal } = context;
   const allowed = may("admin", name);
   const content = h("div");
   const reload = poll(
@@ -44,7 +44,13 @@ export function indexesTab({ name, path, signal }) {
         ? badge("ready", "good")
         : [meter(index.documents_done / index.documents), index.waits_for_space ?? "building"],
       number(index.entries),
-      allowed && button("Drop", () => drop(index), "danger small", `Drop ${index.name}`),
+      allowed &&
+        button(
+          "Drop",
+          () => askDropIndex(path, index, reload),
+          "danger small",
+          `Drop ${index.name}`,
+        ),
     ]);
     patch(
       content,
@@ -58,59 +64,11 @@ export function indexesTab({ name, path, signal }) {
     );
   }
 
-  function create() {
-    const write = writer();
-    const input = h("input", { required: true, autocapitalize: "off", spellcheck: "false" });
-    const unique = checkbox("No two documents may have the same value");
-    const content = [
-      labelled(
-        "Fields",
-        input,
-        "Paths with commas between them, such as made.country, year; or one lambda.",
-      ),
-      unique.element,
-    ];
-
-    ask({ title: "New index", content, verb: "Create" }, async () => {
-      const paths = hasPrefix(input.value)
-        ? [input.value]
-        : (input.value.match(/(?:"(?:\\.|[^"\\])*"|[^,])+/g) ?? []);
-      const body = {
-        index: { fields: paths.map((it) => it.trim()) },
-        unique: unique.input.checked,
-        background: !unique.input.checked,
-      };
-      await write("POST", `${path}/indexes?timeout=1h`, { body });
-      reload();
-    });
-  }
-
-  /** @param {Index} index */
-  function drop(index) {
-    const write = writer();
-    const content = [
-      h(
-        "p",
-        {},
-        "Queries that use ",
-        h("code", {}, index.name),
-        " become slower.",
-        index.unique && " Its values no longer have to be unique.",
-      ),
-    ];
-
-    ask({ title: "Drop this index?", content, verb: "Drop", destroys: true }, async () => {
-      await write("DELETE", `${path}/indexes/${lastSegment("name", index.name)}`);
-      toast("Index dropped");
-      reload();
-    });
-  }
-
   const toolbar = h(
     "div",
     "row spread",
     h("p", "muted", "With an index, a query reads only documents that can match."),
-    allowed && button([icon("plus"), "New index"], create),
+    allowed && button([icon("plus"), "New index"], () => askIndex(context, false, reload)),
   );
   return { element: h("div", "stack", toolbar, content), reload };
 }

@@ -124,10 +124,11 @@ export function lambdaInput(label, placeholder, describe, warning) {
     else if (count && key === "Tab" && !shiftKey) accept(completions[Math.max(chosen, 0)]);
     else if (chosen >= 0 && key === "Enter") accept(completions[chosen]);
     else if (key === "ArrowDown" && input.selectionStart === input.value.length) suggest();
+    else if (count && key === "Escape") dismiss();
     else if (key === " " && ctrlKey) suggest();
     else {
       dismiss();
-      if (key === "Escape" && !count) input.blur();
+      if (key === "Escape") input.blur();
       if (key !== "Enter") return false;
       input.form?.requestSubmit();
     }

@@ -11,6 +11,10 @@
  *   documents_done: number, documents: number, only_if?: string, waits_for_space?: string }} Index
  * @typedef {{ name: string, state: string, shards: number[], indexes: Index[], documents: number,
  *   bytes: number }} Database
+ * @typedef {{ field: string, age_millis?: number, unit?: string }} Expiry
+ * @typedef {{ name: string, filter: string, ready: boolean }} Rule
+ * @typedef {{ unique: Pick<Index, "name" | "fields" | "only_if" | "state">[], rules: Rule[],
+ *   expiry?: Expiry, expiry_backlog: number }} Constraints
  * @typedef {{ path: string[], types: string[], documents: number, examples: Json[] }} Field
  * @typedef {{ fields: Field[], documents: number, has_more_documents: boolean,
  *   has_more_fields: boolean }} Description

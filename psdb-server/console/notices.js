@@ -36,6 +36,14 @@ export function lateNotice(element) {
 }
 
 /**
+ * Shows the server's note on a write that has succeeded, until it is dismissed.
+ * @param {string | undefined} note
+ */
+export function showNote(note) {
+  if (note) lateNotice(notice("warning", sentence(shorten(note, 2000))));
+}
+
+/**
  * @param {"good" | "warning" | "bad"} kind
  * @param {Child} title
  * @param {Child} [detail]
