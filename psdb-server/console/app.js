@@ -19,6 +19,7 @@ import { overview } from "./overview.js";
 import { route } from "./router.js";
 import { may, maySeeCluster, session, setSession } from "./session.js";
 import { applyTheme } from "./theme.js";
+import { usersView } from "./users-view.js";
 
 /** @import { ApiError } from "./api.js" */
 /** @import { View } from "./router.js" */
@@ -105,6 +106,7 @@ function createView(signal) {
 
   if (section === "") return overview(signal);
   if (section === "cluster") return maySeeCluster() ? clusterView(signal) : refusal("cluster");
+  if (section === "users") return maySeeCluster() ? usersView(signal) : refusal("cluster");
   if (section === "db" && /^[\w-]{1,64}$/.test(database)) {
     return may("read", database) ? databaseView(database, signal) : refusal(`read:${database}`);
   }

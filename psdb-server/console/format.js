@@ -58,7 +58,7 @@ export function duration(micros) {
 }
 
 /**
- * @param {string} text a time of the API
+ * @param {string | number} text a time of the API, or milliseconds since 1970
  * @param {"short" | "medium"} timeStyle medium has seconds
  */
 export function time(text, timeStyle = "short") {

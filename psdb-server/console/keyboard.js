@@ -10,7 +10,7 @@ const KEYS = [
   ["Tab", "Take the completion"],
   ["j k", "Next and previous document"],
   ["] [", "Next and previous page"],
-  ["n", "New database or document"],
+  ["n", "New database, document or user"],
   ["e", "Edit the open document"],
   ["Ctrl+Enter", "Save the document"],
   ["h", "Show the history of a document"],

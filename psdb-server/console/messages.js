@@ -5,6 +5,8 @@
 
 /**
  * @typedef {{ user?: string, rights: string[], node: string, version: string, dev: boolean }} Session
+ * @typedef {{ name: string, rights: string[],
+ *   tokens: { name: string, expires_at_millis: number }[] }} User
  * @typedef {{ message: string, reason?: string, outcome?: string, field?: string,
  *   column?: number, code?: string, retryable?: boolean }} Failure
  * @typedef {{ name: string, fields: string[], state: string, entries: number, unique: boolean,

@@ -38,6 +38,7 @@ export function navigation(signal) {
     patch(
       links,
       maySeeCluster() && link("#/cluster", section === "cluster", icon("cluster"), "Cluster"),
+      maySeeCluster() && link("#/users", section === "users", icon("user"), "Users"),
       link("#/", section === "", icon("database"), "Databases"),
       h(
         "div",
