@@ -14,7 +14,7 @@ import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
 import { filterWarning, source } from "./lambda.js";
 import { loader } from "./loading.js";
-import { emptyState, notice, skippedNotice } from "./notices.js";
+import { emptyState, resultNotices } from "./notices.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
 import { inlineValue } from "./value-view.js";
 
@@ -178,9 +178,9 @@ function suggestions({ fields }) {
  * @param {Chart} chart
  * @param {Results} answer
  */
-function render(database, chart, { results, skipped, note }) {
-  const notes = note?.split("\n") ?? [];
-  const warnings = [skippedNotice(skipped), ...notes.map((it) => notice("warning", it))];
+function render(database, chart, answer) {
+  const { results } = answer;
+  const warnings = resultNotices(answer);
   if (!results.length)
     return [
       ...warnings,

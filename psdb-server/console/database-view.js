@@ -19,6 +19,7 @@ import { withKey } from "./keyboard.js";
 import { succession } from "./loading.js";
 import { manageTab } from "./manage-tab.js";
 import { emptyState } from "./notices.js";
+import { pipelineTab } from "./pipeline-tab.js";
 import { planTab } from "./plan-tab.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
 import { may } from "./session.js";
@@ -41,6 +42,7 @@ import { may } from "./session.js";
 const TABS = [
   { id: "", title: "Documents", create: documentsTab },
   { id: "chart", title: "Chart", create: chartTab },
+  { id: "pipeline", title: "Pipeline", create: pipelineTab },
   { id: "plan", title: "Plan", create: planTab },
   { id: "fields", title: "Fields", create: fieldsTab },
   { id: "indexes", title: "Indexes", create: indexesTab },
@@ -101,6 +103,7 @@ export function databaseView(name, signal) {
     );
 
     if (id !== shown?.id) {
+      requestAnimationFrame(revealTab);
       shown = { id, tab: create({ name, path, signal: nextTab(), fitting, describe }) };
       fill(content, shown.tab.element);
     }
@@ -113,6 +116,11 @@ export function databaseView(name, signal) {
     if (params.history) openHistory(name, params.history, documentSignal);
     else if (params.doc || (params.new && may("write", name)))
       openDocument(name, params.doc || undefined, documentSignal);
+  }
+
+  // A phone has no room for all tabs.
+  function revealTab() {
+    links.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
   }
 
   function reload() {

@@ -14,7 +14,7 @@ import { liveSwitch } from "./live-switch.js";
 import { loader } from "./loading.js";
 import { emptyState, skippedNotice } from "./notices.js";
 import { currentQuery, queryForm } from "./query-form.js";
-import { resultsAsJson, resultsAsTable } from "./results-view.js";
+import { resultsAsJson, resultsAsTable, viewLinks } from "./results-view.js";
 import { NO_PANEL, linkWith, route } from "./router.js";
 import { selection } from "./selection.js";
 import { may } from "./session.js";
@@ -196,11 +196,7 @@ export function documentsTab(context) {
     const wasLive = isLive;
     asJson = route().params.view === "json";
     isLive = Boolean(route().params.live);
-    patch(
-      views,
-      h("a", { href: linkWith({ view: "" }), "aria-current": !asJson && "true" }, "Table"),
-      h("a", { href: linkWith({ view: "json" }), "aria-current": asJson && "true" }, "JSON"),
-    );
+    patch(views, viewLinks());
     // The links in the results have both settings.
     if (!form.update() && page && (asJson !== wasJson || isLive !== wasLive)) redraw(page);
     if (isLive && !wasLive) offerCount();

@@ -7,7 +7,7 @@ import { icon } from "./icons.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { IconName } from "./icons.js" */
-/** @import { Failure, Skipped } from "./messages.js" */
+/** @import { Failure, Results, Skipped } from "./messages.js" */
 
 const TOAST_MILLIS = 4000;
 
@@ -128,6 +128,15 @@ export function skippedNotice(skipped) {
         '. Write d.get("field") for a field that may be missing.',
     ],
   );
+}
+
+/**
+ * Returns the notices on the skipped documents and the notes of a pipeline.
+ * @param {Results} answer
+ */
+export function resultNotices({ skipped, note = "" }) {
+  const notes = note.split("\n").filter(Boolean);
+  return [skippedNotice(skipped) ?? [], notes.map((it) => notice("warning", sentence(it)))].flat();
 }
 
 /**

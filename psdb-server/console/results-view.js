@@ -15,6 +15,15 @@ import { inlineValue, jsonView } from "./value-view.js";
 const MAX_COLUMNS = 30;
 const JSON_LINES = 30;
 
+/** Returns the links that choose between the two forms. */
+export function viewLinks() {
+  const asJson = route().params.view === "json";
+  return [
+    h("a", { href: linkWith({ view: "" }), "aria-current": !asJson && "true" }, "Table"),
+    h("a", { href: linkWith({ view: "json" }), "aria-current": asJson && "true" }, "JSON"),
+  ];
+}
+
 /**
  * @param {Json[]} results
  * @param {boolean} stored whether they are documents, and not values of select
