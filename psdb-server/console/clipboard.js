@@ -1,31 +1,21 @@
-// Copies text, also on a page without TLS, which has no navigator.clipboard.
+// Copies text by the command for a selection, since a page without TLS has no navigator.clipboard.
+
+import { textToCopy } from "./controls.js";
 
 /**
  * Returns whether the browser has allowed it. The caller has to run in a click.
  * @param {string} text
  */
-export async function copyText(text) {
-  try {
-    await navigator.clipboard.writeText(text);
-    return true;
-  } catch {
-    return copyByCommand(text);
-  }
-}
+export function copyText(text) {
+  const focused = document.activeElement;
+  const field = textToCopy(text, 1);
+  // Nothing behind a modal dialog can be selected.
+  ([...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body).append(field);
+  field.focus({ preventScroll: true });
+  field.select();
+  const copied = document.execCommand("copy");
 
-/** @param {string} text */
-function copyByCommand(text) {
-  let copied = false;
-
-  /** @param {ClipboardEvent} event */
-  function supply(event) {
-    event.clipboardData?.setData("text/plain", text);
-    event.preventDefault();
-    copied = Boolean(event.clipboardData);
-  }
-
-  document.addEventListener("copy", supply);
-  document.execCommand("copy");
-  document.removeEventListener("copy", supply);
+  field.remove();
+  if (focused instanceof HTMLElement) focused.focus({ preventScroll: true });
   return copied;
 }

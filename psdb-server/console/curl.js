@@ -6,16 +6,16 @@ import { button, labelled, textToCopy } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { visible } from "./format.js";
 import { icon } from "./icons.js";
-import { errorNotice, lateNotice, toast } from "./notices.js";
+import { toast } from "./notices.js";
 
 /**
  * @param {string} path of a POST request
- * @param {() => object} body throws if there is no request yet
+ * @param {() => object} body
  */
 export function curlButton(path, body) {
-  async function copy() {
+  function copy() {
     const text = command(path, body());
-    if (await copyText(text)) {
+    if (copyText(text)) {
       toast(credential() ? "Copied. Set PSDB_TOKEN before you run it" : "Copied");
       return;
     }
@@ -26,11 +26,7 @@ export function curlButton(path, body) {
     field.focus();
   }
 
-  return button(
-    [icon("copy"), "Copy as curl"],
-    () => copy().catch((error) => lateNotice(errorNotice(error))),
-    "quiet",
-  );
+  return button([icon("copy"), "Copy as curl"], copy, "quiet");
 }
 
 /**

@@ -188,8 +188,8 @@ function showToken(name, token) {
   const field = textToCopy(token, 3);
   const status = h("span", { class: "muted apart", role: "status" });
 
-  async function copy() {
-    const copied = await copyText(token);
+  function copy() {
+    const copied = copyText(token);
     fill(status, copied ? "Copied" : "Copy the selected text.");
     if (!copied) field.focus();
   }
