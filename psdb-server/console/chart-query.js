@@ -38,7 +38,9 @@ export function chartSteps({ group, filter, of, each, measure, order }, limit, f
   if (forLinks && !STORED_VALUE.test(operand(group))) {
     const written = `f"{k!r}"[:${MAX_KEY_LENGTH + 1}]`;
     if (each) {
-      const pairs = `[[k, ${written}] for k in v] if isinstance(v, (list, tuple)) else v`;
+      // As in `unnest`, null has no elements, and another value that is no list is skipped.
+      const elements = "[] if v is None else v if isinstance(v, tuple) else [] + v";
+      const pairs = `[[k, ${written}] for k in (${elements})]`;
       list = `lambda d: (lambda v: ${pairs})(${operand(group)})`;
       key = `lambda d: d["${ELEMENT}"][0]`;
     }

@@ -18,6 +18,7 @@ const PATHS = {
   left: "m14 6-6 6 6 6",
   lock: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3",
   logout: "M10 4H5v16h5M10 12h11m-4-4 4 4-4 4",
+  minus: "M5 12h14",
   plus: "M12 5v14M5 12h14",
   right: "m10 6 6 6-6 6",
   search: "M4 11a7 7 0 0 0 14 0 7 7 0 0 0-14 0m12 5 5 5",

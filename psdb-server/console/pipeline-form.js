@@ -3,6 +3,7 @@
 import { button, checkbox, iconButton, labelled, nameInput, select } from "./controls.js";
 import { fill, h } from "./dom.js";
 import { sentence } from "./format.js";
+import { icon } from "./icons.js";
 import { lambdaInput } from "./lambda-input.js";
 import { filterWarning } from "./lambda.js";
 import { KINDS, MAX_STEPS } from "./pipeline-steps.js";
@@ -15,7 +16,7 @@ import { KINDS, MAX_STEPS } from "./pipeline-steps.js";
  * @typedef {object} Control
  * @property {HTMLElement} element
  * @property {() => unknown} value
- * @property {(error: ApiError) => void} [showError] of a lambda
+ * @property {() => ((error: ApiError) => void)[]} [lambdas] show an error in each of its lambdas
  */
 
 /** @param {Context["describe"]} describe */
@@ -116,7 +117,8 @@ export function pipelineForm(describe) {
      * @param {Error | ApiError} error
      */
     showError(position, error) {
-      const { lambdas, problem } = cards[position];
+      const { problem } = cards[position];
+      const lambdas = cards[position].lambdas();
       if ("column" in error && error.column && lambdas.length === 1) lambdas[0](error);
       else fill(problem, sentence(error.message));
     },
@@ -127,6 +129,7 @@ export function pipelineForm(describe) {
  * @param {Field[]} fields
  * @param {Values} values
  * @param {Context["describe"]} describe
+ * @returns {Omit<Required<Control>, "value"> & { value: () => Values }}
  */
 function fieldControls(fields, values, describe, isFilter = false) {
   const controls = fields.map((it) => control(it, values[it.name], describe, isFilter));
@@ -158,7 +161,7 @@ function fieldControls(fields, values, describe, isFilter = false) {
   return {
     element,
     value: () => read(false),
-    lambdas: controls.flatMap((it) => it.showError ?? []),
+    lambdas: () => controls.flatMap((it) => (!it.element.hidden && it.lambdas?.()) || []),
   };
 }
 
@@ -176,7 +179,11 @@ function control(field, value, describe, isFilter) {
   if (type === "lambda") {
     const lambda = lambdaInput(label, example, describe, isFilter ? filterWarning : undefined);
     lambda.set(value);
-    return { ...lambda, value: () => lambda.input.value };
+    return {
+      element: lambda.element,
+      value: () => lambda.input.value,
+      lambdas: () => [lambda.showError],
+    };
   }
 
   if (type === "flag") {
@@ -199,27 +206,31 @@ function control(field, value, describe, isFilter) {
  * @returns {Control}
  */
 function rowsControl({ label, fields = [] }, start, describe) {
-  /** @type {Set<() => Values>} */
+  /** @type {Set<ReturnType<typeof fieldControls>>} */
   const rows = new Set();
-  const more = button(`Add ${label}`, () => focusFirst(add({})), "quiet small");
+  const more = button([icon("plus"), `Add ${label}`], () => focusFirst(add({})), "quiet small");
   const element = h("div", "rows", more);
 
   /** @param {Values} values */
   function add(values) {
     const row = fieldControls(fields, values, describe);
-    const remove = iconButton("close", `Remove the ${label}`, () => {
-      rows.delete(row.value);
+    const remove = iconButton("minus", `Remove the ${label}`, () => {
+      rows.delete(row);
       row.element.remove();
       more.focus();
     });
     row.element.append(remove);
-    rows.add(row.value);
+    rows.add(row);
     more.before(row.element);
     return row.element;
   }
 
   start.forEach(add);
-  return { element, value: () => [...rows].map((read) => read()) };
+  return {
+    element,
+    value: () => [...rows].map((it) => it.value()),
+    lambdas: () => [...rows].flatMap((it) => it.lambdas()),
+  };
 }
 
 /** @param {HTMLElement} parent */
