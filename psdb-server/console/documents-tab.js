@@ -162,7 +162,7 @@ export function documentsTab(context) {
       asJson
         ? resultsAsJson(results, stored)
         : resultsAsTable(results, stored, selectable ? ticks : undefined),
-      selected.element,
+      selectable && selected.element,
     ];
   }
 
