@@ -8,7 +8,7 @@ import { fill, h } from "./dom.js";
 import { saveFile } from "./download.js";
 import { draftOf } from "./drafts.js";
 import { shorten, time } from "./format.js";
-import { print } from "./json.js";
+import { print, printWithin } from "./json.js";
 import { withKey } from "./keyboard.js";
 import { loader } from "./loading.js";
 import { emptyState, toast } from "./notices.js";
@@ -20,6 +20,8 @@ import { jsonView } from "./value-view.js";
 /** @import { Draft } from "./drafts.js" */
 
 const LINES = 300;
+/** The time that a textarea needs for a key grows with its lines. */
+const EDITED_LINES = 60_000;
 
 /**
  * @param {string} database
@@ -74,7 +76,11 @@ export function openDocument(database, id, signal) {
         may("write", database) &&
           withKey(
             "e",
-            button("Edit", () => edit({ text: print(fields), base: revision }), "primary"),
+            button(
+              "Edit",
+              () => edit({ text: printWithin(fields, EDITED_LINES), base: revision }),
+              "primary",
+            ),
           ),
       ),
     ];

@@ -62,6 +62,12 @@ export function jsonInput(label, text, hint) {
     lines = next;
   }
 
+  // The browser has tried that before the copy had its new height.
+  function revealCaret() {
+    const row = input.value.slice(0, input.selectionEnd).split("\n").length - 1;
+    copy.children[row].scrollIntoView({ block: "nearest" });
+  }
+
   function check() {
     clearTimeout(timer);
     error = errorIn(input.value);
@@ -89,7 +95,9 @@ export function jsonInput(label, text, hint) {
   }
 
   input.addEventListener("input", () => {
+    const count = lines.length;
     paint();
+    if (lines.length && lines.length !== count) revealCaret();
     clearTimeout(timer);
     timer = setTimeout(check, lines.length ? CHECK_MILLIS : PLAIN_CHECK_MILLIS);
   });

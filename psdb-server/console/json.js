@@ -132,21 +132,47 @@ export function parse(text) {
 /**
  * Prints indented JSON, with escapes for invisible characters.
  * @param {Json} value
+ * @param {number} levels how many levels are indented; a deeper container is on one line
  * @returns {string}
  */
-export function print(value, indent = "") {
+export function print(value, levels = Infinity, indent = "") {
   if (value instanceof JsonNumber) return value.text;
   if (!isContainer(value)) return visible(JSON.stringify(value));
 
+  if (levels === 0) {
+    if (Array.isArray(value)) return `[${value.map((it) => print(it, 0)).join(", ")}]`;
+    return `{${[...value].map(([key, it]) => `${print(key)}: ${print(it, 0)}`).join(", ")}}`;
+  }
+
   const inner = `${indent}  `;
   if (value instanceof Map) {
-    const fields = [...value].map(([key, it]) => `${inner}${print(key)}: ${print(it, inner)}`);
+    const fields = [...value].map(
+      ([key, it]) => `${inner}${print(key)}: ${print(it, levels - 1, inner)}`,
+    );
     return value.size ? `{\n${fields.join(",\n")}\n${indent}}` : "{}";
   }
 
-  const elements = value.map((it) => print(it, inner));
+  const elements = value.map((it) => print(it, levels - 1, inner));
   if (!value.some(isContainer)) return `[${elements.join(", ")}]`;
   return `[\n${inner}${elements.join(`,\n${inner}`)}\n${indent}]`;
+}
+
+/**
+ * As `print`, but indents only as many levels as fit into about `lines` lines.
+ * @param {Json} value
+ * @param {number} lines
+ */
+export function printWithin(value, lines) {
+  let level = [value];
+  for (let levels = 0, left = lines; level.length; levels++) {
+    const indented = level
+      .filter(isContainer)
+      .filter((it) => it instanceof Map || it.some(isContainer));
+    level = indented.flatMap((it) => [...it.values()]);
+    left -= level.length + indented.length;
+    if (left < 0) return print(value, levels);
+  }
+  return print(value);
 }
 
 /**

@@ -9,7 +9,7 @@ import { ROOT, scratch } from "./programs.js";
 // Node.js needs a package.json beside modules, and the served directory has none.
 cpSync(join(ROOT, "psdb-server/console"), scratch, { recursive: true });
 writeFileSync(join(scratch, "package.json"), '{"type": "module"}');
-const { JsonError, parse, preview, print } = await import(join(scratch, "json.js"));
+const { JsonError, parse, preview, print, printWithin } = await import(join(scratch, "json.js"));
 const { complete } = await import(join(scratch, "completion.js"));
 const { between, quantile } = await import(join(scratch, "rates.js"));
 
@@ -19,6 +19,16 @@ test("JSON keeps its digits, its order and its keys", () => {
   assert.throws(() => parse('{"a": 1,\n "a": 2}'), /Repeated key at line 2, column 2/);
   assert.throws(() => parse("[".repeat(100_000)), JsonError);
   assert.ok(preview(parse(JSON.stringify([{ a: "\n".repeat(1e6) }, 1])), 60).length < 200);
+});
+
+test("a value with many lines is printed with fewer levels, and stays the same", () => {
+  const value = parse('{"a": [{"b": 1.0, "c": [1, 2]}, {"b": {}}]}');
+  assert.equal(printWithin(value, 100), print(value));
+  assert.equal(
+    printWithin(value, 6),
+    '{\n  "a": [\n    {"b": 1.0, "c": [1, 2]},\n    {"b": {}}\n  ]\n}',
+  );
+  assert.equal(print(parse(printWithin(value, 1))), print(value));
 });
 
 test("after any change of one character, the reader agrees with JSON.parse", () => {
