@@ -44,7 +44,7 @@ export function bind(fields) {
 
   /** @type {(it: Lambda) => string} */
   const text = ({ code, values }) =>
-    values.reduce((all, it, at) => `${all}(${name(it)})${code[at + 1]}`, `lambda ${code[0]}`);
+    `lambda ${code[0]}${values.map((it, at) => `(${name(it)})${code[at + 1]}`).join("")}`;
 
   /** @param {unknown} value */
   function name(value) {

@@ -27,7 +27,7 @@ impl Proxies {
         texts.map(read).collect::<Result<_, _>>().map(Proxies)
     }
 
-    /// The first caller that is not believed. A forwarded one has the port 0, unless it has its own.
+    /// The first caller that is not believed. One that is forwarded without a port has 0.
     pub(super) fn caller(&self, mut address: SocketAddr, headers: &HeaderMap) -> SocketAddr {
         let lists = headers.get_all("x-forwarded-for").iter().rev();
         for entry in lists.flat_map(|list| list.as_bytes().rsplit(|byte| *byte == b',')) {

@@ -111,7 +111,7 @@ test("the console works under a prefix, and names the option that a proxy needs"
       if (!asked.url.startsWith("/psdb/")) return response.writeHead(404).end();
       const path = asked.url.slice("/psdb".length);
       const headers = { ...asked.headers };
-      if (replacedHost && path.startsWith("/v1/")) headers.host = replacedHost;
+      if (replacedHost) headers.host = replacedHost;
       const options = { method: asked.method, headers, agent: false };
       const onward = http.request(server.origin + path, options, (answer) =>
         answer.pipe(response.writeHead(answer.statusCode, answer.headers)),

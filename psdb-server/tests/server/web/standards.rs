@@ -28,7 +28,8 @@ async fn what_is_created_has_a_location() {
 #[tokio::test]
 async fn an_insertion_can_return_its_document() {
     let (web, _node) = start(&[]).await;
-    web.json("POST DB/indexes", r#"{"fields": ["n"], "unique": true}"#).await;
+    let index = r#"{"index": {"fields": ["n"]}, "unique": true}"#;
+    assert_eq!(web.json("POST DB/indexes", index).await.status, 200);
     let create = async |id, key: &str, body| {
         let headers = [JSON, "If-None-Match: *", &format!("Idempotency-Key: {key}")];
         web.send(&format!("PUT DB/documents/{id}?returned=new"), &headers, body).await
