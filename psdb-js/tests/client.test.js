@@ -20,10 +20,14 @@ const relay = createServer((asked, answer) => {
     const error = { message: "no", code: "UNAUTHENTICATED", outcome: "not_applied" };
     return answer.writeHead(fault).end(fault === 401 ? JSON.stringify({ error }) : "<html>");
   }
-  const passed = request(node.origin + asked.url, asked, (got) => {
-    if (fault === "lose") return answer.destroy();
-    got.pipe(answer.writeHead(got.statusCode, got.headers));
-  });
+  const passed = request(
+    node.origin + asked.url,
+    { method: asked.method, headers: asked.headers },
+    (got) => {
+      if (fault === "lose") return answer.destroy();
+      got.pipe(answer.writeHead(got.statusCode, got.headers));
+    },
+  );
   answer.on("close", () => passed.destroy());
   asked.pipe(passed).on("error", () => answer.destroy());
 }).listen(0, "127.0.0.1");

@@ -61,7 +61,7 @@ for (const [name, prefix] of [
   });
 
   test(`${name}: the console shows documents, and fetches its files once`, async () => {
-    await withPage(async (page) => {
+    await withPage(async ({ page }) => {
       await page.goto(`${origin}${prefix}/#/db/${name}`);
       await page.getByText("1–50").waitFor();
       await page.reload();
@@ -77,7 +77,7 @@ for (const [name, prefix] of [
 
 test("with nginx's own Host, the console names the option that it needs", async () => {
   const plain = await startNginx([node.address], (site) => site.replace(/.* Host .*/, ""));
-  await withPage(async (page) => {
+  await withPage(async ({ page }) => {
     await page.goto(`${plain}/#/db/root`);
     await page.getByText("--http-origins").first().waitFor();
   });

@@ -33,7 +33,7 @@ await once(site, "listening");
 const origin = `http://127.0.0.1:${site.address().port}`;
 
 await withNewNode("--http-origins", origin);
-await withPage(async (page) => {
+await withPage(async ({ page }) => {
   const logged = [];
   page.on("console", (message) => message.type() === "log" && logged.push(message.text()));
   await page.goto(origin);

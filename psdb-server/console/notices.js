@@ -107,7 +107,9 @@ export function siteNotice({ reason, message }, action) {
     const advice = [
       "Start the node with ",
       h("code", {}, `--http-hosts ${location.hostname}`),
-      ". If a proxy replaces the header Host, add the name that the node reports: ",
+      ". If a proxy replaces the header Host, let it pass that on. Or add ",
+      h("code", {}, `--http-origins ${location.origin}`),
+      ", and give --http-hosts the name that the node reports: ",
       shorten(message, 300),
     ];
     return notice("bad", "The node does not know this host name", advice, action);
