@@ -38,5 +38,5 @@ def test_ctrl_c_ends_the_console_without_a_traceback():
 
 def test_an_exception_has_the_path_of_its_page():
     with psdb.memory() as client, pytest.raises(psdb.InvalidQuery) as raised:
-        client.create("films").count(lambda d: hash(d))
+        client.create("films").count("lambda d: hash(d)")
     assert raised.value.__notes__ == [f"That page is {PAGE}"]

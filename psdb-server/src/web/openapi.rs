@@ -143,7 +143,7 @@ impl Schemas {
                 if route.method.streams {
                     let lists = response.fields.iter().filter(|field| field.is_list);
                     let names = lists.map(FieldSchema::singular).collect::<Vec<_>>().join(" or ");
-                    done["content"][NDJSON] = json!({});
+                    // As a second type of content, the lines would hide the schema in TypeScript.
                     done["description"] = json!(format!(
                         "One object with Accept: {JSON}. Otherwise lines, each with one {names}; \
                          the last line has ok, the other fields, and the error if there is one."
