@@ -35,9 +35,14 @@ pub use exchange::{LARGE_BYTES, MESSAGE_LIMIT_BYTES, QUEUE, in_batches, wanted_i
 pub use handshake::{Acquaintance, Hello, PROTOCOL, VERSION, check_protocol};
 pub use psdb_core::transport::*;
 
-pub(crate) use connection::{Connection, call_in_batch};
-pub(crate) use exchange::{Outgoing, Pending};
+pub(crate) use connection::Connection;
+// The socket of a shared directory batches calls in the same way.
 pub(crate) use protection::DialFailure;
+#[cfg(unix)]
+pub(crate) use {
+    connection::call_in_batch,
+    exchange::{Outgoing, Pending},
+};
 
 /// Whether a message asks for records of a feed. Such long polls have limits of their own: each
 /// reader with a filter has one at each shard, and thousands would leave no room for writes.

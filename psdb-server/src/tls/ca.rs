@@ -347,6 +347,7 @@ fn create(certificate_file: &Path, key_file: &Path) -> Result<(), ExitError> {
     // Another process may be doing the same, so neither file may exist.
     let mut public = OpenOptions::new();
     public.write(true).create_new(true);
+    #[cfg_attr(not(unix), allow(unused_mut, reason = "only Unix has modes"))]
     let mut private = public.clone();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut private, 0o600);
