@@ -255,12 +255,18 @@ async fn tuples_of_computed_times_are_always_ordered() {
     let notes = cluster.client().create_database("notes").await.expect("creates");
     notes.insert_one(&json!({})).await.expect("inserts");
     let times = "lambda d: {'day': date(2024, 3, 2), 'naive': datetime(2024, 3, 1, 1), \
+        'empty': d.get('empty', ''), \
         'east': datetime.fromisoformat('2024-03-01T16:00+05:00'), \
         'noon': datetime.fromisoformat('2024-03-01T12:00Z')}";
     for body in [
         "max([(d.east, 'a'), (d.day, 'b'), (d.naive, 'c')])[1]",
         "max((d.east, d.day, 'a'), (d.noon, d.naive, 'b'))[2]",
         "sorted([(0, None, 'c'), (1, d.noon, 'b'), (1, d.east, 'a')])[-1][2]",
+        "'ab'[max(d.noon, d.empty) == d.noon]",
+        "max([(d.east, 'a'), (d.noon, 'b')], key=lambda it: it[0])[1]",
+        "min((d.noon, 'a'), (d.east, 'b'), key=lambda it: (0, it[0]))[1]",
+        "sorted([(d.day, 'b'), (d.naive, 'a')], key=lambda it: it[0], reverse=True)[0][1]",
+        "max(tuple(it[1:] + [0]) for it in [[0, d.east, 'a'], [0, d.noon, 'b']])[1]",
         "'ab'[max([[t for _ in 'xy'] for t in (d.naive, d.day)]) == [d.day, d.day]]",
         "'ab'[max([[t for _ in 'xy'] for t in (d.east, d.noon)]) == [d.noon, d.noon]]",
     ] {

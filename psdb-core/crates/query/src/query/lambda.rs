@@ -19,7 +19,7 @@ use serde::{Serialize, Serializer};
 
 use super::bindings::{size_bytes, used_by};
 use super::syntax::bind::{Copies, Room, bind};
-use super::syntax::explicit::{Role, explicit};
+use super::syntax::explicit::{Role, explicit, with_new_name};
 use super::syntax::known::Known;
 use super::syntax::now::NOW;
 use super::syntax::slots::Slots;
@@ -106,6 +106,13 @@ impl Lambda {
             None
         };
         Ok(changed.unwrap_or_else(|| text.to_owned()))
+    }
+
+    /// The text of a lambda with another name for a parameter. A text with a mistake stays.
+    #[doc(hidden)]
+    pub fn renamed_text(text: &str, from: &str, to: &str) -> String {
+        let renamed = text.contains(from).then(|| with_new_name(text, from, to));
+        renamed.flatten().unwrap_or_else(|| text.to_owned())
     }
 
     /// Sets the value of the name `name` in the lambda: any serde value.

@@ -292,8 +292,12 @@ impl Known {
         }
     }
 
-    pub(super) fn slice(self) -> Known {
+    /// A part of it, from the first position to the second if they are known.
+    pub(super) fn slice(self, positions: Option<(usize, usize)>) -> Known {
         match self {
+            Known::Items(items) if let Some((start, end)) = positions => {
+                Known::Items(items.into_iter().take(end).skip(start).collect())
+            }
             Known::List(_) | Known::Items(_) => Known::list(self.item()),
             Known::Data | Known::Text(_) => Known::Data,
             other => Known::made_of([&other]),
@@ -337,6 +341,7 @@ impl Known {
             ("range", _) => Known::list(Known::Plain),
             ("min" | "max", 1) => given.remove(0).item(),
             ("min" | "max", _) => Known::Items(given).item(),
+            ("list" | "tuple", 1) if matches!(given[0], Known::Items(_)) => given.remove(0),
             ("sorted" | "list" | "tuple" | "reversed", 1) => Known::list(given.remove(0).item()),
             ("set", 1) => Known::Set(Box::new(given.remove(0).item())),
             ("filter", 2) => Known::list(given.remove(1).item()),
@@ -366,6 +371,9 @@ impl Known {
             (Duration, Binary::Divide | Binary::FloorDivide, Duration) => Plain,
             (Mixed, ..) | (.., Mixed) => Mixed,
             (Time(_), Binary::Subtract, Time(_)) | (Duration, ..) | (.., Duration) => Duration,
+            (Items(a), Binary::Add, Items(b)) if !a.is_empty() && !b.is_empty() => {
+                Items([a, b].concat())
+            }
             (a @ (List(_) | Items(_)), Binary::Add, b @ (List(_) | Items(_))) => {
                 Known::list(a.item().or(b.item()))
             }

@@ -103,7 +103,7 @@ impl Writer<'_> {
                 let mut template = format!("X and ({})", form.reading("X"));
                 if let Some(Column { values, conditions }) = column {
                     template = format!("{template} if {own}s[{}] else X", conditions.len());
-                    conditions.push(are_ordered(&format!("{values} if {own}"), &own));
+                    conditions.push(are_ordered(&format!("{values} if {own} is not None"), &own));
                 }
                 self.write(node, &template, None);
             }
@@ -227,14 +227,14 @@ impl Writer<'_> {
         }
     }
 
-    /// Makes `min`, `max` or `sorted` without a key order by time.
+    /// Makes `min`, `max` or `sorted` order by time.
     pub(super) fn order(&mut self, arguments: &mut Vec<Argument>, given: &mut Vec<Known>) {
-        if arguments.iter().any(|it| it.name.as_deref() == Some("key")) {
-            return;
-        }
         let values = arguments.iter().filter(|it| it.name.is_none());
         let values: Vec<_> = values.map(|it| it.value.clone()).collect();
-        let (mut key, item) = match (&values[..], given.first()) {
+        if let Some(at) = arguments.iter().position(|it| it.name.as_deref() == Some("key")) {
+            return self.order_by(values, (&mut arguments[at].value, &given[at]));
+        }
+        let (items, item) = match (&values[..], given.first()) {
             ([items], Some(known)) if !matches!(items.kind, Kind::Starred(_)) => {
                 (items.clone(), known.clone().item())
             }
@@ -256,15 +256,36 @@ impl Writer<'_> {
         if let [Known::Set(_), ..] = given[..] {
             self.write(&mut arguments[0].value, "sorted(X)", None);
         }
+        let key = self.key_for(items, "X", &item);
+        arguments.push(Argument { name: Some("key".into()), value: key });
+        given.push(Known::Other);
+    }
+
+    /// Makes the caller's own key return times. `values` are the arguments without a name.
+    fn order_by(&mut self, mut values: Vec<Node>, (key, result): Operand<'_>) {
+        if !result.has_computed_text() {
+            return;
+        }
+        let items = match &values[..] {
+            [items] if !matches!(items.kind, Kind::Starred(_)) => values.remove(0),
+            _ => Node::new(Kind::List(values), 0),
+        };
+        let own = self.own.clone();
+        let reading = self.key_for(items, &format!("map({own}k, X)"), result);
+        let both = format!("(lambda {own}r: lambda {own}: {own}r({own}k({own})))(Y)");
+        self.write(key, &format!("(lambda {own}k: {both})(X)"), Some(&reading));
+    }
+
+    /// Returns a function that reads the texts in one of the `keys`, a template of `items`.
+    fn key_for(&mut self, mut items: Node, keys: &str, known: &Known) -> Node {
         let own = self.own.clone();
         let mut read = Node::new(Kind::Name(own.clone()), 0);
         let mut conditions = Vec::new();
-        let column = Column { values: "X".into(), conditions: &mut conditions };
-        self.read_texts(&mut read, &item, Some(column));
+        let column = Column { values: keys.into(), conditions: &mut conditions };
+        self.read_texts(&mut read, known, Some(column));
         let template = format!("(lambda {own}s: lambda {own}: Y)([{}])", conditions.join(", "));
-        self.write(&mut key, &template, Some(&read));
-        arguments.push(Argument { name: Some("key".into()), value: key });
-        given.push(Known::Other);
+        self.write(&mut items, &template, Some(&read));
+        items
     }
 
     /// Reads as times the texts among values that meet a time.

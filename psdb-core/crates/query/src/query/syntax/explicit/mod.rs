@@ -26,9 +26,10 @@ use crate::query::eval::object::{Method, Type};
 use crate::query::lambda::{Named, in_order};
 use crate::types::{Result, Value};
 use renaming::Renaming;
+pub(crate) use renaming::with_new_name;
 
 /// The built-in names in what is written.
-const USED_NAMES: [&str; 16] = [
+const USED_NAMES: [&str; 17] = [
     "datetime",
     "date",
     "type",
@@ -41,6 +42,7 @@ const USED_NAMES: [&str; 16] = [
     "len",
     "any",
     "zip",
+    "map",
     "min",
     "sorted",
     "bool",
@@ -238,7 +240,7 @@ impl Writer<'_> {
                 }
                 match &index.kind {
                     Kind::Constant(Literal::Str(name)) => owner.field(name),
-                    Kind::Slice(_) => owner.slice(),
+                    Kind::Slice(bounds) => owner.slice(positions(bounds)),
                     Kind::Constant(Literal::Int(at)) => owner.item_at(usize::try_from(at).ok()),
                     _ => owner.entry(),
                 }
@@ -493,6 +495,16 @@ impl Writer<'_> {
         }
         Known::of_binary(operator, a, b)
     }
+}
+
+/// The positions of a slice, if its bounds are missing or constants from 0.
+fn positions(bounds: &[Option<Node>; 3]) -> Option<(usize, usize)> {
+    let [start, end, None] = bounds else { return None };
+    let position = |bound: &Option<Node>, missing| match bound.as_ref().map(|it| &it.kind) {
+        Some(Kind::Constant(Literal::Int(at))) => usize::try_from(at).ok(),
+        other => other.is_none().then_some(missing),
+    };
+    position(start, 0).zip(position(end, usize::MAX))
 }
 
 fn is_spread(argument: &Argument) -> bool {

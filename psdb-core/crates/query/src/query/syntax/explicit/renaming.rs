@@ -1,11 +1,21 @@
 //! Renames the variables and parameters that hide a built-in name which a rewritten lambda needs.
 
 use crate::query::syntax::ast::{Comprehension, Kind, Node, Target};
+use crate::query::syntax::{parser, printer};
 
 /// `word` with more underscores than it has anywhere in `text`.
 pub(super) fn unused(word: &str, text: &str) -> String {
     let underscores = text.split(word).map(|rest| rest.len() - rest.trim_start_matches('_').len());
     format!("{word}_{}", "_".repeat(underscores.max().unwrap_or(0)))
+}
+
+/// The lambda with another name for one of its parameters; `None` if it does not parse.
+pub(crate) fn with_new_name(text: &str, from: &str, to: &str) -> Option<String> {
+    let (mut parameter, mut body) = parser::parse(text).ok()?;
+    let renaming = Renaming { from: from.into(), to: to.into() };
+    renaming.declare(&mut parameter);
+    renaming.apply(&mut body, true);
+    Some(printer::print_lambda(&parameter, &body))
 }
 
 /// A name that gives way to a built-in one.
