@@ -74,6 +74,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_names, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_texts, module)?)?;
+    module.add_function(wrap_pyfunction!(specs::renamed_text, module)?)?;
     module.add_function(wrap_pyfunction!(shell::shell, module)?)?;
     #[cfg(debug_assertions)]
     module.add_function(wrap_pyfunction!(call::planted_panic, module)?)?;

@@ -79,6 +79,12 @@ impl<'py> FromPyObject<'_, 'py> for Steps {
     }
 }
 
+/// The text of a lambda with another name for a parameter.
+#[pyfunction]
+pub(crate) fn renamed_text(text: &str, name: &str, to: &str) -> String {
+    Lambda::renamed_text(text, name, to)
+}
+
 fn edit(kind: String, fields: Option<Json>, lambda: Option<String>) -> Result<Edit> {
     let patch = fields.map(|json| Patch::Json(json.0)).or(lambda.map(Patch::Lambda));
     match (kind.as_str(), patch) {

@@ -5,9 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 import psdb
+import pytest
 
 COMMAND = [sys.executable, "-m", "psdb"]
 PAGE = Path(psdb.__file__).parent / "docs" / "query-language.md"

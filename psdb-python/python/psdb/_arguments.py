@@ -9,6 +9,7 @@ from uuid import UUID
 from ._errors import InvalidArgument, InvalidQuery, InvalidValue
 from ._events import EVENT_ZONE
 from ._lambdas import Argument, Purpose, read_path, translate, translate_step
+from ._lambdas.parameters import sent_parameters
 from ._models import reader
 from ._names import stored_path, with_stored_names
 from ._native import stored
@@ -54,7 +55,7 @@ def condition(function: Lambda[Any], model: Argument, taken: Container[str] | No
 def feed_filter(function: Lambda[Any], model: type | None, parameters: Parameters) -> Text:
     """Translates the filter of a feed, which is the only lambda of its request."""
     text, values = condition(function, model, parameters)
-    return text, {**(parameters or {}), **(values or {})}
+    return text, {**sent_parameters(parameters or {}), **(values or {})}
 
 
 def value(
@@ -183,7 +184,7 @@ def query(
         limit,
         None if select is None else selection(select, model, taken, "result")[0],
         strict,
-        parameters,
+        parameters and sent_parameters(parameters),
     )
 
 
@@ -209,4 +210,5 @@ def change(
     if isinstance(if_created_at, datetime):
         if_created_at = own_time_text(if_created_at)
     conditions = (upsert, if_version, if_created_at)
-    return (kind, patch, function, parameters, paths, *conditions, returning), parameters
+    sent = parameters and sent_parameters(parameters)
+    return (kind, patch, function, sent, paths, *conditions, returning), parameters

@@ -20,6 +20,7 @@ from ._arguments import (
 from ._errors import InvalidQuery
 from ._files import ExportFormat, exported
 from ._lambdas import Argument, Purpose, item_in, other_names, with_field
+from ._lambdas.parameters import sent_parameters
 from ._models import reader
 from ._reports import Plan
 from ._results import Results
@@ -53,7 +54,7 @@ class Pipeline(Generic[T]):
         self._client, self._name, strict, self._parameters = source
         self._model = model
         self._steps = steps
-        self._spec = (steps, strict, self._parameters)
+        self._spec = (steps, strict, sent_parameters(self._parameters))
 
     def filter(self, function: Lambda[T]) -> Pipeline[T]:
         """Keeps the results for which the lambda is true."""

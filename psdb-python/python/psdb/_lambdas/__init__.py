@@ -22,6 +22,7 @@ from .._errors import InvalidQuery
 from .._names import alias_table, layout
 from .._native import path_names, path_texts
 from .fields import model_of, warn_of_unknown
+from .parameters import sent_text
 from .patches import renaming
 from .refusal import Refusal
 from .shapes import UNKNOWN, Row, Shape, Unknown, as_row, of_annotation
@@ -72,7 +73,7 @@ def translate_step(
     """As `translate`. Also returns what is known of the lambda's result."""
     if type(function) is not FunctionType:
         if isinstance(function, str):
-            return (function, None), None
+            return (sent_text(function, taken) if taken else function, None), None
         function = function if is_function(function) else _as_lambda(function)
     try:
         text, values = Translation.of(function).apply(function, model, purpose, lasting)
