@@ -161,7 +161,7 @@ methods! {
         DisableFeed: DisableFeed = DisableFeedRequest(on database key request_id)
             => "DELETE DB/feed";
         GetFeed: GetFeed = GetFeedRequest(on database) => "GET DB/feed";
-        Watch: Watch = WatchRequest(on database) => "GET DB/changes";
+        Watch: Watch = WatchRequest(on database) => "GET DB/changes", "POST DB/changes";
         GetHistory: History = GetHistoryRequest(on database) => "GET DB/history";
         PlanUndo: PlanUndo = PlanUndoRequest(on database) => "POST DB/plan_undo";
         ApplyUndo: Undo = ApplyUndoRequest(on database) => "POST DB/undo";

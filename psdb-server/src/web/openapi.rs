@@ -49,7 +49,7 @@ impl Schemas {
         let is_second = ROUTES
             .iter()
             .find(|it| it.target == route.target)
-            .is_some_and(|first| first.path != route.path);
+            .is_some_and(|first| !std::ptr::eq(first, route));
         let mut operation = json!({
             "operationId": format!("{}{}", method.name, if is_second { "WithBody" } else { "" }),
             "tags": [method.service.trim_end_matches("Service")],
@@ -100,7 +100,12 @@ impl Schemas {
             (has_key, "header", "Idempotency-Age", "How many seconds ago it was first sent."),
             (route.is_of_document(), "header", "If-Match", "The ETag that it must have, or *."),
             (excludes, "header", "If-None-Match", "For GET a known ETag; for PUT only *."),
-            (is_feed, "header", "Last-Event-ID", "A token. It replaces the start in the URL."),
+            (
+                route.is_resumable(),
+                "header",
+                "Last-Event-ID",
+                "A token. It replaces the start in the URL.",
+            ),
         ];
         for (_, place, name, text) in texts.into_iter().filter(|(applies, ..)| *applies) {
             all.push(json!({"name": name, "in": place, "description": text, "schema": {"type": "string"}}));

@@ -109,7 +109,7 @@ struct Draft {
 
 /// Whether a request is that of a browser which continues its server-sent events.
 pub(super) fn is_resumed(route: &HttpRoute, headers: &HeaderMap) -> bool {
-    route.operation == Operation::Watch
+    route.is_resumable()
         && headers.get(LAST_EVENT).is_some_and(|token| !token.is_empty())
         && accept::wants_events(headers)
 }
@@ -231,8 +231,11 @@ impl Draft {
     /// fields of the URL that no longer count.
     fn read_last_event(&mut self, head: &Parts) -> Result<&'static [&'static str], Status> {
         match text_of(&head.headers, LAST_EVENT) {
+            Some(_) if self.route.operation == Operation::Watch && !self.route.is_resumable() => {
+                Err(HttpRefusal::INVALID.status("POST takes no Last-Event-ID; set 'after'"))
+            }
             Some(_) if head.extensions.get::<WithoutStart>().is_some() => Ok(&FEED_STARTS),
-            Some(token) if self.route.operation == Operation::Watch && !token.is_empty() => {
+            Some(token) if self.route.is_resumable() && !token.is_empty() => {
                 self.set("after", &token)?;
                 Ok(&FEED_STARTS)
             }

@@ -107,6 +107,11 @@ impl HttpRoute {
         self.path.ends_with("{id}")
     }
 
+    /// Whether it is the feed that a browser continues with `Last-Event-ID`.
+    pub(super) fn is_resumable(&self) -> bool {
+        self.operation == Operation::Watch && self.verb == http::Method::GET
+    }
+
     /// The size of its largest body, unless that is a file.
     pub(super) fn limit_bytes(&self) -> usize {
         match self.method.service.as_str() {
