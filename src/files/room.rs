@@ -47,7 +47,8 @@ impl ImportRoom {
         taken.map_err(|_| {
             let waiting = bytes + WORKBOOK_BYTES - self.workbooks.available_permits() as u64;
             let what = "this node (bytes of workbooks)".into();
-            failed(Error::Overloaded { what, waiting, limit: WORKBOOK_BYTES })
+            let error = Error::Overloaded { what, waiting, limit: WORKBOOK_BYTES };
+            io::Error::other(FileError::Database(error))
         })
     }
 }
@@ -108,8 +109,14 @@ impl Seek for SourceCopy {
     }
 }
 
+/// The error of a temporary file speaks of queries.
+#[expect(clippy::needless_pass_by_value, reason = "it is for `map_err`")]
 fn failed(error: Error) -> io::Error {
-    io::Error::other(FileError::Database(error))
+    tracing::warn!(%error, "the source of an import cannot be copied");
+    io::Error::other(
+        "there is no room for a copy of it: the disk is nearly full or fails, or \
+         --spill-disk-bytes is reached; import it in parts, or as NDJSON",
+    )
 }
 
 #[cfg(test)]
