@@ -42,8 +42,12 @@ export function connect(url, options = {}) {
       const bound = steps.map((step) =>
         Object.fromEntries(Object.entries(step).map(([kind, fields]) => [kind, bind(fields)])),
       );
+      const call = { method: "POST", path: "v1/transaction", body: { steps: bound } };
+      // One that only reads needs no key, so its retry has results.
+      const reads = steps.every((step) => "get" in step || "require" in step);
+      const key = reads ? undefined : (given?.key ?? randomKey());
       try {
-        return (await write("POST", "v1/transaction", { steps: bound }, given)).results;
+        return (await connection.call({ ...call, reads, key, signal: given?.signal })).results;
       } catch (error) {
         if (/** @type {any} */ (error)?.reason === "TRANSACTION_APPLIED") return null;
         throw error;

@@ -14,6 +14,7 @@ import { parse, stringify } from "./json.js";
  * @property {string} path
  * @property {Record<string, unknown>} [query]
  * @property {object} [body]
+ * @property {boolean} [isQuick] whether a node that works answers it at once
  * @property {Record<string, string>} [headers]
  * @property {AbortSignal} [signal]
  * @property {boolean} [reads] whether it changes nothing
@@ -25,7 +26,12 @@ const FIRST_PAUSE_MILLIS = 50;
 const MAX_PAUSE_MILLIS = 2000;
 /** A node may answer this much later than its timeout. */
 const LATENESS_MILLIS = 2000;
-/** The reasons of a node that refuses a retry without looking at its key. */
+/** The longest timeout that a node takes. */
+const MAX_TIMEOUT_MILLIS = 86_400_000;
+/** How long the first attempt of a quick request waits, besides the time to send it. */
+const QUICK_MILLIS = 2000;
+const SLOWEST_BYTES_PER_MILLI = 100;
+/** The codes of a node that may refuse a retry without looking at its key. */
 const UNSEEN = ["UNAUTHENTICATED", "PERMISSION_DENIED", "UNAVAILABLE", "DEADLINE_EXCEEDED"];
 
 export class Connection {
@@ -38,7 +44,7 @@ export class Connection {
   constructor(urls, options) {
     this.urls = urls;
     this.options = options;
-    this.timeoutMillis = Math.ceil(options.timeoutMillis ?? 30_000);
+    this.timeoutMillis = Math.min(Math.ceil(options.timeoutMillis ?? 30_000), MAX_TIMEOUT_MILLIS);
   }
 
   /**
@@ -56,16 +62,23 @@ export class Connection {
   async *stream(request) {
     const { reads, key, signal, streams } = request;
     const query = { timeout: `${this.timeoutMillis}ms`, ...request.query };
+    const text = request.body && stringify(request.body);
+    const silence = this.timeoutMillis + LATENESS_MILLIS;
     const sentAt = Date.now();
     let mayBeApplied = false;
     let hasYielded = false;
 
+    // A node may be frozen. So an early attempt that can be repeated leaves time for another node.
+    let patience = reads || key ? silence / 3 : silence;
+    if (request.isQuick) patience = QUICK_MILLIS + (text?.length ?? 0) / SLOWEST_BYTES_PER_MILLI;
+
     for (let failures = 0; ; failures++) {
-      const age = failures ? Date.now() - sentAt : undefined;
+      const begunAt = Date.now();
+      const age = failures ? begunAt - sentAt : undefined;
       const headers = { ...request.headers, ...(key && keyHeaders(key, age)) };
       try {
-        const silence = this.timeoutMillis + LATENESS_MILLIS;
-        for await (const answer of this.attempt({ ...request, query, headers }, silence)) {
+        const times = { first: Math.min(patience, silence), later: silence };
+        for await (const answer of this.attempt({ ...request, query, headers }, text, times)) {
           hasYielded = true;
           yield answer;
           if (!streams || answer.ok) return;
@@ -81,19 +94,21 @@ export class Connection {
           if (reads || isOpen) error.outcome = reads ? "not_applied" : "unknown";
           throw error;
         }
+        if (Date.now() - begunAt > patience / 2) patience *= request.isQuick ? 2 : 3;
         await pause(failures, signal);
       }
     }
   }
 
   /**
-   * Yields the objects of one attempt, and gives up on a node that is silent for this long.
+   * Yields the objects of one attempt, and gives up on a node that is silent.
    * @param {Request} request
-   * @param {number} silenceMillis
+   * @param {string | undefined} body
+   * @param {{ first: number, later: number }} silenceMillis before the first bytes, and after them
    */
-  async *attempt({ method, path, query = {}, body, headers, signal, streams }, silenceMillis) {
+  async *attempt({ method, path, query = {}, headers, signal, streams }, body, silenceMillis) {
     const given = this.options.token;
-    const token = typeof given === "function" ? given() : given;
+    const token = (typeof given === "function" ? given() : given)?.replace(/\s/g, "");
     const pairs = Object.entries(query).filter(([, value]) => value !== undefined);
     const search = pairs.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
     const place = this.#next;
@@ -102,7 +117,7 @@ export class Connection {
     const silent = new AbortController();
     const request = {
       method,
-      body: body && stringify(body),
+      body,
       signal: signal ? AbortSignal.any([signal, silent.signal]) : silent.signal,
       headers: new Headers({
         Accept: streams ? "application/x-ndjson" : "application/json",
@@ -115,13 +130,13 @@ export class Connection {
     // The time that the caller spends with a line does not count.
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer;
-    const listen = () => {
+    const listen = (millis = silenceMillis.later) => {
       clearTimeout(timer);
-      timer = setTimeout(() => silent.abort(), silenceMillis);
+      timer = setTimeout(() => silent.abort(), millis);
     };
     try {
-      listen();
-      for await (const line of lines(await send(url, request), listen)) {
+      listen(silenceMillis.first);
+      for await (const line of lines(await send(url, request), () => listen())) {
         clearTimeout(timer);
         signal?.throwIfAborted();
         const answer = read(line);

@@ -27,7 +27,9 @@ export function database(connection, name) {
   /** @type {(line: string, body?: object, options?: WriteOptions, more?: object) => Promise<any>} */
   function write(line, body, { key = randomKey(), signal } = {}, more = {}) {
     const [method, route] = line.split(" ");
-    return connection.call({ method, path: `${base}/${route}`, body, key, signal, ...more });
+    const isQuick = /^(documents|update$)/.test(route);
+    const request = { method, path: `${base}/${route}`, body, key, signal, isQuick };
+    return connection.call({ ...request, ...more });
   }
 
   /** @type {(route: string, body: object, field: string, options: CallOptions) => Results<any>} */
@@ -70,7 +72,7 @@ export function database(connection, name) {
     },
     async get(id, { signal } = {}) {
       const request = { method: "GET", path: `${base}/${documentRoute(id)}`, signal, reads: true };
-      return connection.call(request).catch((error) => {
+      return connection.call({ ...request, isQuick: true }).catch((error) => {
         if (error?.reason === "DOCUMENT_NOT_FOUND") return null;
         throw error;
       });
@@ -122,7 +124,7 @@ export function database(connection, name) {
  */
 function documentRoute(id) {
   if (typeof id !== "string") throw new TypeError(`an id is a string, and not ${typeof id}`);
-  return `documents/${/^[.-]*$|[/\\]/.test(id) ? "-?id=" : ""}${encodeURIComponent(id)}`;
+  return `documents/${/^[.-]*$|[/\\\0]/.test(id) ? "-?id=" : ""}${encodeURIComponent(id)}`;
 }
 
 /** @param {object} patch */

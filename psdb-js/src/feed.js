@@ -10,6 +10,8 @@ import { bind, checked } from "./lambda.js";
 
 /** A node sends an empty batch every 15 s. */
 const SILENCE_MILLIS = 40_000;
+/** Proxies limit the length of a URL. Only nodes from release 0.1.3 on take a body. */
+const MAX_URL_LENGTH = 4000;
 
 /**
  * Yields the batches of a feed. A live query begins again if its token is no longer valid.
@@ -19,17 +21,24 @@ const SILENCE_MILLIS = 40_000;
  */
 export async function* follow(connection, path, options) {
   const { after, since, snapshot, strict, live, signal } = options;
-  const { filter, parameters } = bind({ filter: checked(options.filter) });
-  const always = { filter, parameters: parameters && stringify(parameters), strict, live };
+  const always = { ...bind({ filter: checked(options.filter) }), strict, live };
+  const inUrl = { parameters: always.parameters && stringify(always.parameters) };
+  const isLong = encodeURIComponent(stringify(always)).length > MAX_URL_LENGTH;
   const begunAt = Date.now();
   let hasBegun = false;
   let token = "";
 
   for (let failures = 0; ; failures++) {
     const start = token ? { after: token } : { after, since: since?.toISOString(), snapshot };
-    const request = { method: "GET", path, query: { ...always, ...start }, signal, streams: true };
+    const fields = { ...always, ...start };
+    const request = isLong ? { method: "POST" } : { method: "GET", query: { ...fields, ...inUrl } };
+    const batches = connection.attempt(
+      { ...request, path, signal, streams: true },
+      isLong ? stringify(fields) : undefined,
+      { first: failures ? SILENCE_MILLIS : SILENCE_MILLIS / 4, later: SILENCE_MILLIS },
+    );
     try {
-      for await (const { batch } of connection.attempt(request, SILENCE_MILLIS)) {
+      for await (const { batch } of batches) {
         const isNews = batch.events.length || batch.begins_snapshot || batch.token !== token;
         [token, failures, hasBegun] = [batch.token, 0, true];
         connection.warned(batch);

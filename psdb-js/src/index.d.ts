@@ -205,15 +205,15 @@ export type Step =
 
 export interface Client {
   database<T extends object = Record<string, unknown>>(name: string): Database<T>;
-  /** `index` has fields, or lists of them. With `existOk`, a database that exists is no error. */
+  /** `index` has fields, or lists of them. With `existOk`, one that exists stays as it is. */
   create<T extends object = Record<string, unknown>>(
     name: string,
     options?: WriteOptions & { index?: readonly (string | readonly string[])[]; existOk?: boolean },
   ): Promise<Database<T>>;
   drop(name: string, options?: WriteOptions): Promise<void>;
   /**
-   * Applies all steps or none, and returns the result of each. It returns `null` if a retry has
-   * found the transaction committed, since PSDB does not keep its results.
+   * Applies all steps or none, and returns the result of each. It returns `null` if a transaction
+   * with its key was committed before, as after a lost answer. PSDB does not keep the results.
    */
   transaction(steps: readonly Step[], options?: WriteOptions): Promise<any[] | null>;
   /** Returns a client with the permissions of this user, for 12 hours. */

@@ -2,6 +2,7 @@
 
 import { randomKey } from "./http.js";
 
+const KEPT = ["Object", "Array", "String", "Boolean", "Null", "Undefined"];
 const MANY_DIGITS = /\d{16}/;
 const QUOTE_ESCAPE_OR_NUMBER = /"|\\[^]|-?\d[\d.eE+-]*/g;
 
@@ -32,13 +33,17 @@ export function parse(text) {
 export function stringify(root) {
   let mark = "";
   const text = JSON.stringify(root, function (key, value) {
-    if (typeof this[key] === "bigint") return (mark ||= randomKey()) + this[key];
-    const isLost =
-      (typeof value === "number" && !Number.isFinite(value)) ||
-      (this[key] instanceof Date && value === null) ||
-      [Map, Set, Promise, ArrayBuffer].some((kind) => value instanceof kind);
-    if (isLost) throw new TypeError(`JSON has no form for ${this[key]}, in the field '${key}'`);
-    return value;
+    const given = this[key];
+    // JSON.stringify would write a large float as an integer, with other digits.
+    const isLarge = Number.isInteger(value) && !Number.isSafeInteger(value);
+    if (typeof given === "bigint" || isLarge) {
+      return (mark ||= randomKey()) + (isLarge ? value.toExponential() : given);
+    }
+
+    const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+    const isKept = kind === "Number" ? Number.isFinite(value) : KEPT.includes(kind);
+    if (isKept && !(given instanceof Date && value === null)) return value;
+    throw new TypeError(`JSON has no form for the ${kind} in the field '${key}'`);
   });
-  return mark ? text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : text;
+  return mark ? text.replace(new RegExp(`"${mark}([^"]+)"`, "g"), "$1") : text;
 }

@@ -11,7 +11,11 @@ export function lambda(code, ...values) {
   if (values.some((it) => it === undefined || typeof it === "function")) {
     throw new TypeError("a value of this lambda is undefined or a function");
   }
-  const result = { code: code.raw, values };
+  if (values.some((_, at) => /^(["'])\1$/.test(code.raw[at].slice(-1) + code.raw[at + 1][0]))) {
+    throw new TypeError("write no quotes around a ${value} in a lambda");
+  }
+  // The tag keeps it from being stored as an object.
+  const result = { code: code.raw, values, [Symbol.toStringTag]: "lambda" };
   made.add(result);
   return result;
 }
@@ -42,11 +46,17 @@ export function bind(fields) {
   /** @type {[string, unknown][]} */
   const parameters = [];
 
-  /** @type {(it: Lambda) => string} */
-  const text = ({ code, values }) =>
-    `lambda ${code[0]}${values.map((it, at) => `(${name(it)})${code[at + 1]}`).join("")}`;
+  /** @param {Lambda} it */
+  function text({ code, values }) {
+    const all = code[0] + values.map((it, at) => `(${name(it)})${code[at + 1]}`).join("");
+    // Python allows a line break only between brackets.
+    return `lambda ${all.includes("\n") ? `${all.trim().replace(":", ": (")}\n)` : all}`;
+  }
 
-  /** @param {unknown} value */
+  /**
+   * @param {unknown} value
+   * @returns {string}
+   */
   function name(value) {
     if (isLambda(value)) return text(value);
     const own = `_value${parameters.length}`;

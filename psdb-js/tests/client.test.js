@@ -51,13 +51,22 @@ test("the package has the version of the programs", async () => {
 test("values and ids come back as they were", async () => {
   const values = await client.create("values");
   const document = {
-    large: [2n ** 53n + 1n, -(2n ** 63n), 2n ** 64n - 1n, 2 ** 53 - 1, 1e300, 0.12345678901234566],
+    large: [
+      2n ** 53n + 1n,
+      -(2n ** 63n),
+      2n ** 64n - 1n,
+      2 ** 53 - 1,
+      2 ** 60,
+      -5e19,
+      1e300,
+      0.12345678901234566,
+    ],
     text: ['12345678901234567890 "\\', '\\" 12345678901234567890', "\u2028\n😀"],
     "12345678901234567890123th": { ok: false, error: {} },
     ok: false,
     note: "no warning",
   };
-  for (const _id of ["plain", "a/b", ".", "..", "-", "?x=1#", "a b+c%2F", "\\"]) {
+  for (const _id of ["plain", "a/b", ".", "..", "-", "?x=1#", "a b+c%2F", "\0", "\\"]) {
     assert.equal(await values.insert({ _id, ...document }), _id);
     const read = await values.get(_id);
     assert.deepEqual(read, { ...read, ...document, _id });
@@ -65,7 +74,7 @@ test("values and ids come back as they were", async () => {
     await values.delete(_id);
     assert.equal(await values.get(_id), null);
   }
-  for (const lost of [NaN, new Map(), new Date(NaN)]) {
+  for (const lost of [NaN, new Map(), new Date(NaN), new Uint8Array(1), /x/, lambda`d: 1`]) {
     await assert.rejects(values.insert({ lost }), TypeError);
   }
   assert.deepEqual([await values.count(), warnings], [0, []]);
@@ -83,12 +92,15 @@ test("a value in a lambda never becomes code", async () => {
   const isLarge = lambda`d: d.n > ${2n ** 60n - 1n}`;
   for (const filter of [
     lambda`d: d[${"text"}] == ${text}`,
-    lambda`d: d.at >= ${at}`,
+    lambda`
+      d: d.at >= ${at} # a comment
+        and True`,
     lambda`d: ${isLarge}(d) and re.search(r"\bor\b", d.text) and f"{${text}}" == d.text`,
   ]) {
     assert.deepEqual(await notes.select(lambda`d: d.text`, { filter }).toArray(), [text]);
   }
-  await assert.rejects(notes.count(lambda`d: d.text == "${text}"`), { code: "INVALID_ARGUMENT" });
+  assert.throws(() => lambda`d: d.text == "${text}"`, TypeError);
+  await assert.rejects(notes.count(lambda`d: d.text == "a${text}"`), { code: "INVALID_ARGUMENT" });
   await assert.rejects(notes.deleteMany("lambda d: True"), TypeError);
   await assert.rejects(notes.deleteMany({ code: ["d: True"], values: [] }), TypeError);
 
@@ -146,6 +158,9 @@ test("a write whose answer is lost is applied once", async () => {
   assert.equal(await lossy(() => client.transaction([step])), null);
   assert.deepEqual(await lossy(() => sums.select(lambda`d: d.n`).toArray()), [4]);
 
+  const [{ get }] = await lossy(() => client.transaction([{ get: { database: "sums", id } }]));
+  assert.equal(get.document.n, 4);
+
   const ids = await lossy(() => sums.insertMany([{}, { _id: "own" }]));
   await lossy(() => sums.delete(ids[0]));
   assert.deepEqual([ids[1], await sums.count()], ["own", 2]);
@@ -165,6 +180,8 @@ test("the outcome is unknown unless a node has looked at the key", async () => {
   await assert.rejects(sums.count(undefined, { signal: AbortSignal.timeout(50) }), {
     name: "TimeoutError",
   });
+  faults.push("silent");
+  assert.equal((await sums.get("own"))._id, "own");
   const two = connect([`http://${await freeAddress()}`, url]);
   assert.equal(await two.database("sums").count(), 3);
 });
@@ -173,8 +190,9 @@ test("feeds continue after a break, and only a live query after a gap", async ()
   const [films, writer] = [await client.create("films"), direct.database("films")];
   await films.enableFeed();
   await writer.insert({ _id: "a", n: 1 });
-  const live = films.live(lambda`d: d.n > ${0}`)[Symbol.asyncIterator]();
-  const feed = films.changes()[Symbol.asyncIterator]();
+  const others = Array.from({ length: 5000 }, () => crypto.randomUUID());
+  const live = films.live(lambda`d: d.n > ${0} and d._id not in ${others}`)[Symbol.asyncIterator]();
+  const feed = films.changes({ filter: lambda`d: d.n > ${0n}` })[Symbol.asyncIterator]();
   const ids = async () => [...(await live.next()).value.keys()].join();
   async function nextEvent() {
     for (;;) for (const event of (await feed.next()).value.events) return event.id;
