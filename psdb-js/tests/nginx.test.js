@@ -83,6 +83,14 @@ test("with nginx's own Host, the console names the option that it needs", async 
   });
 });
 
+test("while no node answers, only server-sent events get the status 200", async () => {
+  const url = `${await startNginx([await freeAddress()])}/psdb/v1/databases/a/changes`;
+  const events = await fetch(url, { headers: { Accept: "text/event-stream" } });
+  assert.deepEqual([events.status, events.headers.get("Content-Type")], [200, "text/event-stream"]);
+  assert.equal((await fetch(url)).status, 502);
+  assert.equal((await fetch(url, { method: "POST" })).status, 502);
+});
+
 /** Loads an example. The package is installed beside it. */
 async function example(name) {
   const typescript = createRequire(join(ROOT, "psdb-server/tests/console/"))("typescript");
