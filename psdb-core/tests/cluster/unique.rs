@@ -430,3 +430,18 @@ async fn definitions_wait_until_their_database_is_created_or_deleted() {
     let (deleted, created) = join(client.delete_database("users"), create).await;
     assert_eq!((deleted, created.map(drop)), (Ok(()), Ok(())));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_gains_a_value_returns_the_stored_times() {
+    let cluster = Cluster::builder().seed(9).start().await.expect("starts");
+    let users = cluster.client().create_database("users").await.expect("creates");
+    users.create_index("name").unique().await.expect("creates");
+    cluster.delay(Duration::from_millis(20));
+
+    let id = "ada".into();
+    for name in ["Ada", "Ada King"] {
+        let write = users.update_one(&id, &json!({"name": name})).upsert().returning_new();
+        let returned = write.await.expect("writes");
+        assert_eq!(Some(returned), users.get(&id).await.expect("reads"));
+    }
+}

@@ -16,6 +16,7 @@ use crate::client::document::FromDocument;
 use crate::client::route::receipt::Updated;
 use crate::client::route::shard_write::{WriteAnswer, WriteCall, begun_by_old_client};
 use crate::client::transaction::{Editing, Transaction};
+use crate::codec::EncodedDocument;
 use crate::codec::frame;
 use crate::protocol::{
     CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, WriteReceipt,
@@ -129,7 +130,26 @@ impl Database {
         let change = move |database: Database, transaction: Transaction| async move {
             transaction.change(&database, editing()).await
         };
-        Box::pin(self.write_atomically(call, Some([0; 2]), change))
+        Box::pin(async move {
+            let mut changed = self.write_atomically(call, Some([0; 2]), change).await?;
+            if let Some(Changed { document: Some(document), .. }) = &mut changed
+                && self.transaction().is_none()
+                && editing().change.returned == Returned::New
+                && let Some(stored) = self.as_committed(document).await
+            {
+                *document = stored;
+            }
+            Ok(changed)
+        })
+    }
+
+    /// A document that a transaction has planned, with the times that its commit has set. `None` if
+    /// it cannot be read, or was changed since. A condition on it fails then in any case.
+    async fn as_committed(&self, planned: &Bytes) -> Option<Bytes> {
+        let planned = EncodedDocument::from_bytes(planned.clone()).ok()?;
+        let stored = self.get(&planned.metadata().ok()?.id).await.ok()??;
+        let is_same = stored.encoded().bytes_before_times() == planned.bytes_before_times();
+        is_same.then(|| stored.encoded().bytes().clone())
     }
 
     /// The document that a change has returned.
