@@ -19,8 +19,8 @@ def test_the_shell_shares_a_directory_with_a_program(tmp_path):
 
     with psdb.open(tmp_path / "dätä") as client:
         client.create("films").insert({"_id": "alien"})
-        assert "alien" in run("get", "alien").stdout
-        assert run("get", "brazil").returncode == 3
+        assert "alien" in run("read", "alien").stdout
+        assert run("read", "brazil").returncode == 3
         refused = run("query", "lambda d: hash(d)")
     assert refused.returncode == 2
     assert f"that page is {PAGE}\n" in refused.stderr

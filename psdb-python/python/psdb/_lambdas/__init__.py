@@ -61,8 +61,6 @@ def translate(
 
     Raises `InvalidQuery` if PSDB cannot compute what the function computes.
     """
-    if isinstance(function, str):
-        return function, {}
     (text, parameters), _ = translate_step(function, model, taken, purpose, lasting)
     return text, parameters or {}
 
