@@ -60,6 +60,7 @@ struct File {
     http: Option<IgnoredAny>,
     http_hosts: Option<IgnoredAny>,
     http_origins: Option<IgnoredAny>,
+    http_proxies: Option<IgnoredAny>,
     peers: Option<IgnoredAny>,
     join: Option<IgnoredAny>,
     hold_upgrade: Option<IgnoredAny>,

@@ -72,6 +72,7 @@ fn a_role_warns_of_the_settings_of_other_roles() {
             "--tls" | "--users" => Some("optional"),
             "--http" => Some("on"),
             "--http-origins" => Some("http://127.0.0.1:1"),
+            "--http-proxies" => Some("127.0.0.1"),
             "--audit" => Some("all"),
             "--log-format" => Some("text"),
             // An address, or the name of a file that `--print-config` does not open.

@@ -50,7 +50,7 @@ async fn each_route_obeys_the_table_of_the_manual() {
         let cells = row.unwrap_or_else(|| panic!("{method} is in no row")).split('|').skip(2);
         let body = match method.as_str() {
             "RequireUsers" => r#"{"required": true}"#,
-            "Watch" => r#"{"after": "forged"}"#,
+            "Watch" if line.starts_with("POST") => r#"{"after": "forged"}"#,
             "CopyDatabase" => r#"{"to": "films"}"#,
             _ => "{}",
         };
