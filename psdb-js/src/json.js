@@ -40,10 +40,14 @@ export function stringify(root) {
       return (mark ||= randomKey()) + (isLarge ? value.toExponential() : given);
     }
 
-    const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
-    const isKept = kind === "Number" ? Number.isFinite(value) : KEPT.includes(kind);
-    if (isKept && !(given instanceof Date && value === null)) return value;
-    throw new TypeError(`JSON has no form for the ${kind} in the field '${key}'`);
+    // A Buffer and an invalid Date have a toJSON that loses what they are.
+    const isLost = ArrayBuffer.isView(given) || (given instanceof Date && value === null);
+    const kind = Object.prototype.toString
+      .call(isLost ? given : value)
+      .slice("[object ".length, -1);
+    if (kind === "Number" ? Number.isFinite(value) : KEPT.includes(kind)) return value;
+    const name = kind === "Number" || kind === "Date" ? String(given) : kind;
+    throw new TypeError(`JSON has no form for the ${name} in the field '${key}'`);
   });
   return mark ? text.replace(new RegExp(`"${mark}([^"]+)"`, "g"), "$1") : text;
 }

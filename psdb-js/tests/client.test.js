@@ -74,7 +74,7 @@ test("values and ids come back as they were", async () => {
     await values.delete(_id);
     assert.equal(await values.get(_id), null);
   }
-  for (const lost of [NaN, new Map(), new Date(NaN), new Uint8Array(1), /x/, lambda`d: 1`]) {
+  for (const lost of [NaN, new Map(), new Date(NaN), Buffer.from("a"), /x/, lambda`d: 1`]) {
     await assert.rejects(values.insert({ lost }), TypeError);
   }
   assert.deepEqual([await values.count(), warnings], [0, []]);
