@@ -23,3 +23,16 @@ def test_a_parameter_may_be_named_like_a_built_in(name):
         assert list(notes.find(matches, select=lambda d: d["at"] == NOON, **given)) == [True]
         steps = notes.pipeline(**given).filter(lambda d: (d["at"], d["is_noon"]) == (NOON, True))
         assert list(steps.select(f"lambda d: [{name} for {name} in [{name} * 2]]")) == [["xx"]]
+
+
+def test_its_other_name_is_that_of_no_parameter_or_variable():
+    with psdb.memory() as client:
+        notes = client.create("notes")
+        notes.insert({"n": 1})
+        patch = "lambda min__: {'all': [[min, min_, min___] for min___ in [min__.n + 2]]}"
+        given = {"parameters": {"min": 1, "min_": 2}}
+        assert notes.find_and_update(lambda min: min["n"] == 1, patch, **given)["all"] == [
+            [1, 2, 3]
+        ]
+        found = notes.find(lambda min: min["n"], select="lambda min_: min", parameters={"min": 4})
+        assert list(found) == [4]

@@ -12,6 +12,11 @@ pub(super) fn unused(word: &str, text: &str) -> String {
 /// The lambda with another name for one of its parameters; `None` if it does not parse.
 pub(crate) fn with_new_name(text: &str, from: &str, to: &str) -> Option<String> {
     let (mut parameter, mut body) = parser::parse(text).ok()?;
+    // A variable may have the new name already.
+    let variables = Renaming::of(to.into(), text);
+    let is_hidden = variables.declare(&mut parameter);
+    variables.apply(&mut body, is_hidden);
+
     let renaming = Renaming { from: from.into(), to: to.into() };
     renaming.declare(&mut parameter);
     renaming.apply(&mut body, true);
