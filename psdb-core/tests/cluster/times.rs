@@ -253,9 +253,12 @@ async fn a_time_inside_a_result_is_a_time_for_the_next_step() {
 async fn tuples_of_computed_times_are_always_ordered() {
     let cluster = Cluster::memory().await.expect("starts");
     let notes = cluster.client().create_database("notes").await.expect("creates");
-    notes.insert_one(&json!({})).await.expect("inserts");
+    notes.insert_one(&json!({"empty": ""})).await.expect("inserts");
     let times = "lambda d: {'day': date(2024, 3, 2), 'naive': datetime(2024, 3, 1, 1), \
-        'empty': d.get('empty', ''), \
+        'empty': d.empty, 'earlier': '2024-03-01T16:00+05:00', \
+        'later': '2024-03-01T12:00Z', 'same': '2024-03-01T13:00+01:00', \
+        'both': {'a': datetime.fromisoformat('2024-03-01T16:00+05:00'), \
+        'b': datetime.fromisoformat('2024-03-01T12:00Z')}, \
         'east': datetime.fromisoformat('2024-03-01T16:00+05:00'), \
         'noon': datetime.fromisoformat('2024-03-01T12:00Z')}";
     for body in [
@@ -266,11 +269,24 @@ async fn tuples_of_computed_times_are_always_ordered() {
         "max([(d.east, 'a'), (d.noon, 'b')], key=lambda it: it[0])[1]",
         "min((d.noon, 'a'), (d.east, 'b'), key=lambda it: (0, it[0]))[1]",
         "sorted([(d.day, 'b'), (d.naive, 'a')], key=lambda it: it[0], reverse=True)[0][1]",
+        "max([('a', d.east), ('b', d.noon)], key=lambda it: it[-1])[0]",
+        "max([(d.east, 'a'), (d.noon, 'b')], key=None)[1]",
+        "max([(d.east, 'a'), (d.noon, 'b')], key=list)[1]",
+        "max(d.both.items(), key=lambda it: it[1])[0]",
+        "max(d.both, key=d.both.get)",
+        "'ab'[max(d.both.values()) == d.noon]",
+        // Beside them, two stored texts stay texts.
+        "'ab'[(d.noon, d.later) < (d.noon, d.earlier)]",
+        "'ab'[[(d.noon, d.later)] != [(d.noon, d.same)]]",
+        "'ab'[(d.noon, d.later) not in [(d.noon, d.same)]]",
+        "'ab'[{'t': d.noon, 'x': d.later} != {'t': d.noon, 'x': d.same}]",
+        "'ab'[{(d.noon, d.later)}.isdisjoint([(d.noon, d.same)])]",
+        "'ab'[(d.noon, {'t': [d.noon]}) == (d.same, {'t': [d.same]})]",
         "max(tuple(it[1:] + [0]) for it in [[0, d.east, 'a'], [0, d.noon, 'b']])[1]",
         "'ab'[max([[t for _ in 'xy'] for t in (d.naive, d.day)]) == [d.day, d.day]]",
         "'ab'[max([[t for _ in 'xy'] for t in (d.east, d.noon)]) == [d.noon, d.noon]]",
     ] {
-        let last = notes.pipeline().select(times).select(format!("lambda d: {body}"));
+        let last = notes.pipeline().strict().select(times).select(format!("lambda d: {body}"));
         assert_eq!(results(last).await.expect("runs"), r#"["b"]"#, "{body}");
     }
 }

@@ -88,6 +88,8 @@ pub(super) fn named_by(code: &Code, has_defaults: bool) -> Vec<Names> {
     let (mut named, mut expected) = (Vec::new(), Vec::new());
     code.visit_all(&mut |code| match code {
         Code::Get(_) if has_defaults => expected.extend(path_of(code)),
+        // That is the method, as in `max(d, key=d.get)`.
+        Code::Attribute(_, name) if &**name == "get" => {}
         Code::Compare(name, rest) => {
             if let (Code::Str(name), [(Comparator::In | Comparator::NotIn, object)]) =
                 (&**name, &**rest)

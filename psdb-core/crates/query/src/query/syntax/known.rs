@@ -38,8 +38,8 @@ pub(crate) enum Known {
     Set(Box<Known>),
     /// A list or a tuple that is written out.
     Items(Vec<Known>),
-    /// An object. Its other fields are data.
-    Fields(Vec<(String, Known)>),
+    /// An object, and whether these are all its fields. Any others are data.
+    Fields(Vec<(String, Known)>, bool),
     /// A built-in function, type or module.
     Name(&'static str),
     /// Anything that has no time, such as a computed text.
@@ -132,7 +132,9 @@ impl Known {
         match self {
             Known::List(item) | Known::Set(item) => item.has(test),
             Known::Items(items) => items.iter().any(|it| it.has(test)),
-            Known::Fields(fields) => test(&Known::Data) || fields.iter().any(|it| it.1.has(test)),
+            Known::Fields(fields, _) => {
+                test(&Known::Data) || fields.iter().any(|it| it.1.has(test))
+            }
             single => test(single),
         }
     }
@@ -164,7 +166,7 @@ impl Known {
         match self {
             Known::List(item) | Known::Set(item) => part(item),
             Known::Items(items) => items.iter().map(part).sum(),
-            Known::Fields(fields) => fields.iter().map(|(name, it)| name.len() + part(it)).sum(),
+            Known::Fields(fields, _) => fields.iter().map(|(name, it)| name.len() + part(it)).sum(),
             _ => 0,
         }
     }
@@ -176,15 +178,17 @@ impl Known {
             Known::Time(form) | Known::Text(form) => Known::Text(form),
             Known::List(item) => Known::list(item.passed_on()),
             Known::Items(items) => Known::Items(items.into_iter().map(Known::passed_on).collect()),
-            Known::Fields(fields) => {
-                Known::object(fields.into_iter().map(|(name, it)| (name, it.passed_on())))
+            Known::Fields(fields, are_all) => {
+                let are_all = are_all
+                    && fields.iter().all(|it| matches!(it.1, Known::Time(_) | Known::Text(_)));
+                Known::object(fields.into_iter().map(|(name, it)| (name, it.passed_on())), are_all)
             }
             _ => Known::Data,
         }
     }
 
-    fn object(fields: impl Iterator<Item = (String, Known)>) -> Known {
-        Known::Fields(fields.filter(|(_, it)| *it != Known::Data).collect())
+    fn object(fields: impl Iterator<Item = (String, Known)>, are_all: bool) -> Known {
+        Known::Fields(fields.filter(|(_, it)| *it != Known::Data).collect(), are_all)
     }
 
     /// What is known of a value that is one of the two.
@@ -203,14 +207,16 @@ impl Known {
                 Known::list(a.item().or(b.item()))
             }
             (Set(a), Set(b)) => Set(Box::new(a.or(*b))),
-            (Fields(a), Fields(b)) => {
+            (Fields(a, all_a), Fields(b, all_b)) => {
                 let mut b: BTreeMap<_, _> = b.into_iter().collect();
                 let both = |(name, it): (String, Known)| {
                     let other = b.remove(&name).unwrap_or(Data);
                     (name, it.or(other))
                 };
                 let both: Vec<_> = a.into_iter().map(both).collect();
-                Known::object(both.into_iter().chain(b.into_iter().map(|it| (it.0, it.1.or(Data)))))
+                let are_all = all_a && all_b && b.is_empty() && both.iter().all(|it| it.1 != Data);
+                let others = b.into_iter().map(|it| (it.0, it.1.or(Data)));
+                Known::object(both.into_iter().chain(others), are_all)
             }
             (a, b) if a.is_data() && b.is_data() => Data,
             (a, b) => Known::made_of([&a, &b]),
@@ -219,25 +225,26 @@ impl Known {
 
     /// An object with one more field.
     pub(crate) fn with_field(self, name: &str, value: Known) -> Known {
-        let mut fields = match self {
-            Known::Fields(fields) => fields,
+        let (mut fields, are_all) = match self {
+            Known::Fields(fields, are_all) => (fields, are_all),
             Known::Mixed => return Known::Mixed,
             Known::Other if !value.has_time() => return Known::Other,
-            _ => Vec::new(),
+            other => (Vec::new(), other == Known::Nothing),
         };
         fields.retain(|(other, _)| other != name);
-        if value.has_time() || !value.is_data() {
+        let is_listed = value.has_time() || !value.is_data();
+        if is_listed {
             fields.push((name.to_owned(), value));
         }
-        Known::Fields(fields)
+        Known::Fields(fields, are_all && is_listed)
     }
 
     /// An object with the fields of another one, which may replace any.
     pub(super) fn with_all(self, more: Known) -> Known {
         match (self, more) {
             (Known::Nothing, it) | (it, Known::Nothing) => it,
-            (own, Known::Fields(more)) => {
-                let own = own.or(Known::Fields(Vec::new()));
+            (own, Known::Fields(more, _)) => {
+                let own = own.or(Known::Fields(Vec::new(), false));
                 more.into_iter().fold(own, |own, (name, it)| own.with_field(&name, it))
             }
             (own, more) => own.or(more),
@@ -246,7 +253,7 @@ impl Known {
 
     pub(super) fn field(&self, name: &str) -> Known {
         match self {
-            Known::Fields(fields) => {
+            Known::Fields(fields, _) => {
                 fields.iter().find(|it| it.0 == name).map_or(Known::Data, |it| it.1.clone())
             }
             Known::Data | Known::Other | Known::Mixed => self.clone(),
@@ -257,7 +264,12 @@ impl Known {
     /// The element or the field that a computed key finds.
     pub(super) fn entry(self) -> Known {
         match self {
-            Known::Fields(fields) => fields.into_iter().fold(Known::Data, |all, it| all.or(it.1)),
+            Known::Fields(fields, are_all) => {
+                let has_only_times =
+                    are_all && fields.iter().all(|it| matches!(it.1, Known::Text(_)));
+                let others = if has_only_times { Known::Nothing } else { Known::Data };
+                fields.into_iter().fold(others, |all, it| all.or(it.1))
+            }
             other => other.item(),
         }
     }
@@ -279,7 +291,7 @@ impl Known {
         match self {
             Known::List(item) | Known::Set(item) => *item,
             Known::Items(items) => items.into_iter().fold(Known::Nothing, Known::or),
-            Known::Fields(_) => Known::Data,
+            Known::Fields(..) => Known::Data,
             Known::Data | Known::Other | Known::Mixed => self,
             _ => Known::Plain,
         }
@@ -354,7 +366,7 @@ impl Known {
                 Known::list(Known::Items(vec![Known::Plain, given.remove(0).item()]))
             }
             ("dict", 0) => Known::Nothing,
-            ("dict", 1) if matches!(given[0], Known::Data | Known::Fields(_)) => given.remove(0),
+            ("dict", 1) if matches!(given[0], Known::Data | Known::Fields(..)) => given.remove(0),
             ("abs", 1) if given[0] == Known::Duration => Known::Duration,
             _ => Known::made_of(&given),
         }
@@ -405,7 +417,7 @@ impl Known {
                 own.iter().any(|it| beside(it, &other))
             }
             (List(own) | Set(own), _) => beside(own, &other.clone().item()),
-            (Fields(own), _) => own.iter().any(|(name, it)| beside(it, &other.field(name))),
+            (Fields(own, _), _) => own.iter().any(|(name, it)| beside(it, &other.field(name))),
             _ => false,
         }
     }

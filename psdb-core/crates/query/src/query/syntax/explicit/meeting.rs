@@ -3,12 +3,14 @@
 //! Where the lambda shows which side is the text, that side is read, in a form that the planner
 //! knows. Elsewhere, as inside tuples or behind `x or now`, [`reader`] decides while it runs.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use super::Writer;
 use crate::query::syntax::ast::{Argument, Comparator, Kind, Literal, Node};
 use crate::query::syntax::known::{Form, Known};
 use crate::query::syntax::parser;
+use crate::types::Value;
 
 /// The text `x`, as a time if `y` is one.
 const BESIDE_TIME: &str = "datetime.fromisoformat(x) if isinstance(y, datetime) and len(x) >= 10 \
@@ -40,23 +42,60 @@ fn are_ordered(texts: &str, own: &str) -> String {
 }
 
 /// A lambda that takes itself, `x` and `y`. It returns `x` with `rule` applied to each text inside,
-/// beside what `y` has in its place.
-fn reader(rule: &str) -> String {
-    let same = "k if k in y else min({b for b in y if f(f, k, b) == f(f, b, k)} or [k])";
+/// beside what `y` has in its place. It leaves out what is not among the [`places`].
+fn reader(rule: &str, places: &str) -> String {
+    let inside = |key| format!("m is True or m.get({key}, m.get(None))");
+    let (item, value, key) = (inside("i"), inside("k"), inside("None"));
+    let same = format!(
+        "k if k in y else min({{b for b in y if f(f, k, b, {key}) == f(f, b, k, {key})}} or [k])"
+    );
     format!(
-        "lambda f, x, y: (({rule}) if x[:4].isdigit() else x) if isinstance(x, str) \
-         else (list if isinstance(x, list) else tuple)([f(f, a, b) for a, b in zip(x, [*y, *x])]) \
+        "lambda f, x, y, m={places}: x if not m \
+         else (({rule}) if x[:4].isdigit() else x) if isinstance(x, str) \
+         else (list if isinstance(x, list) else tuple)(\
+         [f(f, a, b, {item}) for i, (a, b) in enumerate(zip(x, [*y, *x]))]) \
          if isinstance(x, (list, tuple)) and isinstance(y, (list, tuple)) \
-         else {{f(f, k, o): f(f, v, y.get(o)) for k, v in x.items() for o in [{same}]}} \
-         if isinstance(x, dict) and isinstance(y, dict) \
-         else {{f(f, k, {same}) for k in x}} if isinstance(x, set) and isinstance(y, set) else x"
+         else {{f(f, k, o, {key}): f(f, v, y.get(o), {value}) \
+         for k, v in x.items() for o in [{same}]}} if isinstance(x, dict) and isinstance(y, dict) \
+         else {{f(f, k, {same}, {key}) for k in x}} \
+         if isinstance(x, set) and isinstance(y, set) else x"
     )
+}
+
+/// Where one of two values has a computed time: `True`, `False`, or a dict that says it for each
+/// position or field. Its key `None` stands for all others.
+fn places(a: &Known, b: &Known) -> Node {
+    let length = |it: &Known| if let Known::Items(items) = it { items.len() } else { 0 };
+    let has_time = a.has_time() || b.has_time();
+    if !has_time || [a, b].iter().any(|it| matches!(it, Known::Text(_))) {
+        return Node::of_value(&has_time.into());
+    }
+
+    let mut entries = Vec::new();
+    let mut add = |key: Value, [a, b]: [Known; 2]| {
+        entries.push((Some(Node::of_value(&key)), places(&a, &b)));
+    };
+    for at in 0..length(a).max(length(b)) {
+        let item = |it: &Known| match it {
+            Known::Items(items) => items.get(at).cloned().unwrap_or(Known::Nothing),
+            other => other.clone().item(),
+        };
+        add(Value::Int(at as i128), [a, b].map(item));
+    }
+    let fields = [a, b].map(|it| if let Known::Fields(all, _) = it { &all[..] } else { &[] });
+    for name in fields.into_iter().flatten().map(|it| &*it.0).collect::<BTreeSet<_>>() {
+        add(name.into(), [a, b].map(|it| it.field(name)));
+    }
+    if [a, b].iter().any(|it| matches!(it, Known::List(_) | Known::Set(_))) {
+        add(Value::Null, [a, b].map(|it| it.clone().item()));
+    }
+    Node::new(Kind::Dict(entries), 0)
 }
 
 /// Whether this is a call with the [`reader`] of texts beside times.
 pub(super) fn is_written(node: &Node) -> bool {
     static PARSED: LazyLock<Node> = LazyLock::new(|| {
-        parser::parse(&format!("lambda X: {}", reader(BESIDE_TIME))).expect("a template").1
+        parser::parse(&format!("lambda X: {}", reader(BESIDE_TIME, "True"))).expect("a template").1
     });
     matches!(&node.kind, Kind::Call(_, given) if given.len() == 3 && given[0].value == *PARSED)
 }
@@ -132,7 +171,7 @@ impl Writer<'_> {
                 };
                 self.write(node, &template, Some(&element));
             }
-            (_, Known::Fields(fields)) => {
+            (_, Known::Fields(fields, _)) => {
                 let mut entries = vec![(None, node.clone())];
                 for (name, known) in fields.iter().filter(|it| it.1.has_computed_text()) {
                     let (name, mut field) = (Node::of_value(&name.as_str().into()), node.clone());
@@ -146,21 +185,38 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns a call that computes `body` of `x` and `y`, with a [`reader`] as `f`.
-    fn while_running(&mut self, (x, a): Operand<'_>, body: &str, (y, b): Operand<'_>) -> Node {
+    /// Returns a call that computes `body` of `x` and `y`, with a [`reader`] as `f`. That gets
+    /// the values that are `compared`.
+    fn while_running(
+        &mut self,
+        (x, a): Operand<'_>,
+        body: &str,
+        (y, b): Operand<'_>,
+        compared: [&Known; 2],
+    ) -> Node {
         let beside_text =
             format!("datetime.fromisoformat(x) if {} else x", are_ordered("(x, y)", "t"));
-        let reader = reader(if are_texts([a, b]) { &beside_text } else { BESIDE_TIME });
-        self.copied += reader.len();
+        let (rule, mut read) = if are_texts([a, b]) {
+            (&*beside_text, places(compared[0], compared[1]))
+        } else {
+            (BESIDE_TIME, Node::of_value(&true.into()))
+        };
+        self.write(&mut read, &reader(rule, "X"), None);
+        self.copied += super::printer::print_expression(&read).len();
+
         let mut call = x.clone();
-        self.write(&mut call, &format!("(lambda f, x, y: {body})({reader}, X, Y)"), Some(y));
+        self.write(&mut call, &format!("(lambda f, x, y: {body})(X, Y)"), Some(y));
+        if let Kind::Call(_, arguments) = &mut call.kind {
+            arguments.insert(0, Argument { name: None, value: read });
+        }
         call
     }
 
     /// Returns `operation`, whose two `{}` are the operands with their texts read.
     fn beside(&mut self, left: Operand<'_>, operation: &str, right: Operand<'_>) -> Node {
         let body = operation.replacen("{}", "f(f, x, y)", 1).replacen("{}", "f(f, y, x)", 1);
-        self.while_running(left, &body, right)
+        let compared = [left.1, right.1];
+        self.while_running(left, &body, right, compared)
     }
 
     /// As [`Writer::beside`], for an operation whose result may have elements of two sets. Texts
@@ -178,7 +234,8 @@ impl Writer<'_> {
             | (x & y) if isinstance(x, set) and isinstance(y, set) else y)";
         let body = operation.replacen("{}", "x", 1).replacen("{}", respelled, 1);
         let known = left.1.clone().or(right.1.clone());
-        (self.while_running(left, &body, right), known)
+        let items = [left.1, right.1].map(|it| it.clone().item());
+        (self.while_running(left, &body, right, items.each_ref()), known)
     }
 
     /// Makes a container have `key`, if it has the same time in another form.
@@ -187,13 +244,14 @@ impl Writer<'_> {
         (key, a): Operand<'_>,
         (container, b): (&mut Node, &mut Known),
     ) {
-        if !is_written(container) && a.meets(&b.clone().item(), self.guesses) {
+        let item = b.clone().item();
+        if !is_written(container) && a.meets(&item, self.guesses) {
             let with_key = format!(
                 "y if isinstance(y, str) else {{{KEY}: v for k, v in y.items()}} \
                  if isinstance(y, dict) else {{{KEY} for k in y}} if isinstance(y, set) \
                  else [{KEY} for k in y]"
             );
-            *container = self.while_running((key, a), &with_key, (container, b));
+            *container = self.while_running((key, a), &with_key, (container, b), [a, &item]);
             *b = Known::Mixed;
         }
     }
@@ -232,7 +290,20 @@ impl Writer<'_> {
         let values = arguments.iter().filter(|it| it.name.is_none());
         let values: Vec<_> = values.map(|it| it.value.clone()).collect();
         if let Some(at) = arguments.iter().position(|it| it.name.as_deref() == Some("key")) {
-            return self.order_by(values, (&mut arguments[at].value, &given[at]));
+            let result = match (&given[at], &given[..values.len()]) {
+                (Known::Name(name), [items]) => {
+                    Known::result_of_function(name, vec![items.clone().item()])
+                }
+                (Known::Name(name), each) => {
+                    Known::result_of_function(name, vec![Known::Items(each.to_vec()).item()])
+                }
+                (result, _) => result.clone(),
+            };
+            if !matches!(arguments[at].value.kind, Kind::Constant(Literal::None)) {
+                return self.order_by(values, (&mut arguments[at].value, &result));
+            }
+            arguments.remove(at);
+            given.remove(at);
         }
         let (items, item) = match (&values[..], given.first()) {
             ([items], Some(known)) if !matches!(items.kind, Kind::Starred(_)) => {

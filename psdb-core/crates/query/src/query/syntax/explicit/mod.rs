@@ -17,7 +17,7 @@ mod renaming;
 
 use std::collections::BTreeSet;
 
-use super::ast::{Argument, Binary, Comprehension, Kind, Literal, Made, Node, Target};
+use super::ast::{Argument, Binary, Comprehension, Kind, Literal, Made, Node, Target, Unary};
 use super::known::{Form, Known};
 use super::lexer::invalid;
 use super::{parser, printer};
@@ -29,7 +29,7 @@ use renaming::Renaming;
 pub(crate) use renaming::with_new_name;
 
 /// The built-in names in what is written.
-const USED_NAMES: [&str; 17] = [
+const USED_NAMES: [&str; 18] = [
     "datetime",
     "date",
     "type",
@@ -42,6 +42,7 @@ const USED_NAMES: [&str; 17] = [
     "len",
     "any",
     "zip",
+    "enumerate",
     "map",
     "min",
     "sorted",
@@ -242,6 +243,14 @@ impl Writer<'_> {
                     Kind::Constant(Literal::Str(name)) => owner.field(name),
                     Kind::Slice(bounds) => owner.slice(positions(bounds)),
                     Kind::Constant(Literal::Int(at)) => owner.item_at(usize::try_from(at).ok()),
+                    Kind::Unary(Unary::Negative, back)
+                        if let (Kind::Constant(Literal::Int(back)), Known::Items(items)) =
+                            (&back.kind, &owner) =>
+                    {
+                        let back = usize::try_from(back).ok();
+                        let at = back.and_then(|back| items.len().checked_sub(back));
+                        owner.item_at(at)
+                    }
                     _ => owner.entry(),
                 }
             }
@@ -296,7 +305,7 @@ impl Writer<'_> {
     fn dict(&mut self, mut dict: Known, entries: &mut [(Option<Node>, Node)]) -> Known {
         for (key, value) in entries {
             let (known_key, value) = (key.as_mut().map(|key| self.node(key)), self.node(value));
-            if let Known::Fields(fields) = &dict {
+            if let Known::Fields(fields, _) = &dict {
                 self.copied += fields.len() / 8;
             }
             dict = match (key.as_ref().map(|key| &key.kind), known_key) {
