@@ -21,7 +21,7 @@ export async function freeAddress() {
 export async function startNginx(nodes, change = (site) => site) {
   const address = await freeAddress();
   const site = readFileSync(join(ROOT, "deploy/nginx/psdb.conf"), "utf8")
-    .replace(/(\s+server 10\.\S+)+/, nodes.map((node) => ` server ${node};`).join(""))
+    .replace(/(\s+server 10\.\S+)+/, nodes.map((node) => `\nserver ${node};`).join(""))
     .replace("listen 8080", `listen ${address}`);
   const folder = mkdtempSync(join(scratch, "nginx-"));
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
