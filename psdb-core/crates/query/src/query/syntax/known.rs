@@ -38,8 +38,11 @@ pub(crate) enum Known {
     Set(Box<Known>),
     /// A list or a tuple that is written out.
     Items(Vec<Known>),
-    /// An object, and whether these are all its fields. Any others are data.
-    Fields(Vec<(String, Known)>, bool),
+    /// An object. Any other fields are data.
+    Fields {
+        fields: Vec<(String, Known)>,
+        are_all: bool,
+    },
     /// A built-in function, type or module.
     Name(&'static str),
     /// Anything that has no time, such as a computed text.
@@ -132,7 +135,7 @@ impl Known {
         match self {
             Known::List(item) | Known::Set(item) => item.has(test),
             Known::Items(items) => items.iter().any(|it| it.has(test)),
-            Known::Fields(fields, _) => {
+            Known::Fields { fields, .. } => {
                 test(&Known::Data) || fields.iter().any(|it| it.1.has(test))
             }
             single => test(single),
@@ -166,7 +169,9 @@ impl Known {
         match self {
             Known::List(item) | Known::Set(item) => part(item),
             Known::Items(items) => items.iter().map(part).sum(),
-            Known::Fields(fields, _) => fields.iter().map(|(name, it)| name.len() + part(it)).sum(),
+            Known::Fields { fields, .. } => {
+                fields.iter().map(|(name, it)| name.len() + part(it)).sum()
+            }
             _ => 0,
         }
     }
@@ -178,7 +183,7 @@ impl Known {
             Known::Time(form) | Known::Text(form) => Known::Text(form),
             Known::List(item) => Known::list(item.passed_on()),
             Known::Items(items) => Known::Items(items.into_iter().map(Known::passed_on).collect()),
-            Known::Fields(fields, are_all) => {
+            Known::Fields { fields, are_all } => {
                 let are_all = are_all
                     && fields.iter().all(|it| matches!(it.1, Known::Time(_) | Known::Text(_)));
                 Known::object(fields.into_iter().map(|(name, it)| (name, it.passed_on())), are_all)
@@ -188,7 +193,7 @@ impl Known {
     }
 
     fn object(fields: impl Iterator<Item = (String, Known)>, are_all: bool) -> Known {
-        Known::Fields(fields.filter(|(_, it)| *it != Known::Data).collect(), are_all)
+        Known::Fields { fields: fields.filter(|(_, it)| *it != Known::Data).collect(), are_all }
     }
 
     /// What is known of a value that is one of the two.
@@ -207,7 +212,7 @@ impl Known {
                 Known::list(a.item().or(b.item()))
             }
             (Set(a), Set(b)) => Set(Box::new(a.or(*b))),
-            (Fields(a, all_a), Fields(b, all_b)) => {
+            (Fields { fields: a, are_all: all_a }, Fields { fields: b, are_all: all_b }) => {
                 let mut b: BTreeMap<_, _> = b.into_iter().collect();
                 let both = |(name, it): (String, Known)| {
                     let other = b.remove(&name).unwrap_or(Data);
@@ -226,7 +231,7 @@ impl Known {
     /// An object with one more field.
     pub(crate) fn with_field(self, name: &str, value: Known) -> Known {
         let (mut fields, are_all) = match self {
-            Known::Fields(fields, are_all) => (fields, are_all),
+            Known::Fields { fields, are_all } => (fields, are_all),
             Known::Mixed => return Known::Mixed,
             Known::Other if !value.has_time() => return Known::Other,
             other => (Vec::new(), other == Known::Nothing),
@@ -236,15 +241,15 @@ impl Known {
         if is_listed {
             fields.push((name.to_owned(), value));
         }
-        Known::Fields(fields, are_all && is_listed)
+        Known::Fields { fields, are_all: are_all && is_listed }
     }
 
     /// An object with the fields of another one, which may replace any.
     pub(super) fn with_all(self, more: Known) -> Known {
         match (self, more) {
             (Known::Nothing, it) | (it, Known::Nothing) => it,
-            (own, Known::Fields(more, _)) => {
-                let own = own.or(Known::Fields(Vec::new(), false));
+            (own, Known::Fields { fields: more, .. }) => {
+                let own = own.or(Known::Fields { fields: Vec::new(), are_all: false });
                 more.into_iter().fold(own, |own, (name, it)| own.with_field(&name, it))
             }
             (own, more) => own.or(more),
@@ -253,7 +258,7 @@ impl Known {
 
     pub(super) fn field(&self, name: &str) -> Known {
         match self {
-            Known::Fields(fields, _) => {
+            Known::Fields { fields, .. } => {
                 fields.iter().find(|it| it.0 == name).map_or(Known::Data, |it| it.1.clone())
             }
             Known::Data | Known::Other | Known::Mixed => self.clone(),
@@ -264,7 +269,7 @@ impl Known {
     /// The element or the field that a computed key finds.
     pub(super) fn entry(self) -> Known {
         match self {
-            Known::Fields(fields, are_all) => {
+            Known::Fields { fields, are_all } => {
                 let has_only_times =
                     are_all && fields.iter().all(|it| matches!(it.1, Known::Text(_)));
                 let others = if has_only_times { Known::Nothing } else { Known::Data };
@@ -291,7 +296,7 @@ impl Known {
         match self {
             Known::List(item) | Known::Set(item) => *item,
             Known::Items(items) => items.into_iter().fold(Known::Nothing, Known::or),
-            Known::Fields(..) => Known::Data,
+            Known::Fields { .. } => Known::Data,
             Known::Data | Known::Other | Known::Mixed => self,
             _ => Known::Plain,
         }
@@ -366,7 +371,9 @@ impl Known {
                 Known::list(Known::Items(vec![Known::Plain, given.remove(0).item()]))
             }
             ("dict", 0) => Known::Nothing,
-            ("dict", 1) if matches!(given[0], Known::Data | Known::Fields(..)) => given.remove(0),
+            ("dict", 1) if matches!(given[0], Known::Data | Known::Fields { .. }) => {
+                given.remove(0)
+            }
             ("abs", 1) if given[0] == Known::Duration => Known::Duration,
             _ => Known::made_of(&given),
         }
@@ -417,7 +424,9 @@ impl Known {
                 own.iter().any(|it| beside(it, &other))
             }
             (List(own) | Set(own), _) => beside(own, &other.clone().item()),
-            (Fields(own, _), _) => own.iter().any(|(name, it)| beside(it, &other.field(name))),
+            (Fields { fields: own, .. }, _) => {
+                own.iter().any(|(name, it)| beside(it, &other.field(name)))
+            }
             _ => false,
         }
     }

@@ -42,7 +42,7 @@ fn are_ordered(texts: &str, own: &str) -> String {
 }
 
 /// A lambda that takes itself, `x` and `y`. It returns `x` with `rule` applied to each text inside,
-/// beside what `y` has in its place. It leaves out what is not among the [`places`].
+/// beside what `y` has in its place. It leaves out what is not in [`Writer::places`].
 fn reader(rule: &str, places: &str) -> String {
     let inside = |key| format!("m is True or m.get({key}, m.get(None))");
     let (item, value, key) = (inside("i"), inside("k"), inside("None"));
@@ -60,36 +60,6 @@ fn reader(rule: &str, places: &str) -> String {
          else {{f(f, k, {same}, {key}) for k in x}} \
          if isinstance(x, set) and isinstance(y, set) else x"
     )
-}
-
-/// Where one of two values has a computed time: `True`, `False`, or a dict that says it for each
-/// position or field. Its key `None` stands for all others.
-fn places(a: &Known, b: &Known) -> Node {
-    let length = |it: &Known| if let Known::Items(items) = it { items.len() } else { 0 };
-    let has_time = a.has_time() || b.has_time();
-    if !has_time || [a, b].iter().any(|it| matches!(it, Known::Text(_))) {
-        return Node::of_value(&has_time.into());
-    }
-
-    let mut entries = Vec::new();
-    let mut add = |key: Value, [a, b]: [Known; 2]| {
-        entries.push((Some(Node::of_value(&key)), places(&a, &b)));
-    };
-    for at in 0..length(a).max(length(b)) {
-        let item = |it: &Known| match it {
-            Known::Items(items) => items.get(at).cloned().unwrap_or(Known::Nothing),
-            other => other.clone().item(),
-        };
-        add(Value::Int(at as i128), [a, b].map(item));
-    }
-    let fields = [a, b].map(|it| if let Known::Fields(all, _) = it { &all[..] } else { &[] });
-    for name in fields.into_iter().flatten().map(|it| &*it.0).collect::<BTreeSet<_>>() {
-        add(name.into(), [a, b].map(|it| it.field(name)));
-    }
-    if [a, b].iter().any(|it| matches!(it, Known::List(_) | Known::Set(_))) {
-        add(Value::Null, [a, b].map(|it| it.clone().item()));
-    }
-    Node::new(Kind::Dict(entries), 0)
 }
 
 /// Whether this is a call with the [`reader`] of texts beside times.
@@ -171,7 +141,7 @@ impl Writer<'_> {
                 };
                 self.write(node, &template, Some(&element));
             }
-            (_, Known::Fields(fields, _)) => {
+            (_, Known::Fields { fields, .. }) => {
                 let mut entries = vec![(None, node.clone())];
                 for (name, known) in fields.iter().filter(|it| it.1.has_computed_text()) {
                     let (name, mut field) = (Node::of_value(&name.as_str().into()), node.clone());
@@ -183,6 +153,42 @@ impl Writer<'_> {
             }
             _ => {}
         }
+    }
+
+    /// Where one of two values has a computed time: `True`, `False`, or a dict that says it for
+    /// each position or field. Its key `None` stands for all others.
+    fn places(&mut self, a: &Known, b: &Known) -> Node {
+        let has_time = a.has_time() || b.has_time();
+        if !has_time || [a, b].iter().any(|it| matches!(it, Known::Text(_))) {
+            return Node::of_value(&has_time.into());
+        }
+
+        // Each position of one list meets all of the other's item, so this can be their product.
+        let mut entries = Vec::new();
+        let mut add = |key: Value, part: &dyn Fn(&Known) -> Known| {
+            if self.copied <= super::COPIED_BYTES {
+                let [a, b] = [a, b].map(part);
+                self.copied += size_of::<Known>() + a.size_bytes() + b.size_bytes();
+                entries.push((Some(Node::of_value(&key)), self.places(&a, &b)));
+            }
+        };
+        let length = |it: &Known| if let Known::Items(items) = it { items.len() } else { 0 };
+        for at in 0..length(a).max(length(b)) {
+            add(Value::Int(at as i128), &|it| match it {
+                Known::Items(items) => items.get(at).cloned().unwrap_or(Known::Nothing),
+                Known::Fields { .. } => Known::Data, // As `item`, without a copy of the fields.
+                other => other.clone().item(),
+            });
+        }
+        let fields =
+            [a, b].map(|it| if let Known::Fields { fields, .. } = it { &fields[..] } else { &[] });
+        for name in fields.into_iter().flatten().map(|it| &*it.0).collect::<BTreeSet<_>>() {
+            add(name.into(), &|it| it.field(name));
+        }
+        if [a, b].iter().any(|it| matches!(it, Known::List(_) | Known::Set(_))) {
+            add(Value::Null, &|it| it.clone().item());
+        }
+        Node::new(Kind::Dict(entries), 0)
     }
 
     /// Returns a call that computes `body` of `x` and `y`, with a [`reader`] as `f`. That gets
@@ -197,7 +203,7 @@ impl Writer<'_> {
         let beside_text =
             format!("datetime.fromisoformat(x) if {} else x", are_ordered("(x, y)", "t"));
         let (rule, mut read) = if are_texts([a, b]) {
-            (&*beside_text, places(compared[0], compared[1]))
+            (&*beside_text, self.places(compared[0], compared[1]))
         } else {
             (BESIDE_TIME, Node::of_value(&true.into()))
         };
@@ -486,4 +492,30 @@ fn is_order(comparator: Comparator) -> bool {
 
 fn is_membership(comparator: Comparator) -> bool {
     matches!(comparator, Comparator::In | Comparator::NotIn)
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the limit holds while a lambda is written, not only afterwards.
+
+    use super::super::{COPIED_BYTES, printer};
+    use super::*;
+
+    #[test]
+    fn the_places_of_two_long_lists_stop_at_the_limit() {
+        let mut writer = Writer {
+            values: &|_| None,
+            variables: Vec::new(),
+            own: "time_".into(),
+            guesses: true,
+            is_changed: false,
+            copied: 0,
+            hidden: BTreeSet::new(),
+        };
+        let many = |item| Known::Items(vec![item; 1_000]);
+        let time = Known::Text(Form::Time);
+        let places = writer.places(&many(Known::list(time.clone())), &Known::list(many(time)));
+        assert!(writer.copied > COPIED_BYTES);
+        assert!(printer::print_expression(&places).len() < COPIED_BYTES);
+    }
 }

@@ -305,7 +305,7 @@ impl Writer<'_> {
     fn dict(&mut self, mut dict: Known, entries: &mut [(Option<Node>, Node)]) -> Known {
         for (key, value) in entries {
             let (known_key, value) = (key.as_mut().map(|key| self.node(key)), self.node(value));
-            if let Known::Fields(fields, _) = &dict {
+            if let Known::Fields { fields, .. } = &dict {
                 self.copied += fields.len() / 8;
             }
             dict = match (key.as_ref().map(|key| &key.kind), known_key) {
