@@ -45,12 +45,12 @@ pub(crate) struct Stage {
     outcomes: RefCell<BTreeMap<&'static str, u64>>,
 }
 
-/// Opens an embedded database whose disk takes some time.
+/// Opens an embedded database. If its disk takes no time, a lone write syncs on its own thread.
 pub(crate) async fn embedded(world: &World) -> Cluster {
     let disk = SimDisk::new();
     let env = world.env().with_disk(Arc::new(disk.clone()));
     let cluster = Cluster::open_in(env, "/embedded").await.expect("opens");
-    disk.set_latency(Duration::from_millis(2));
+    disk.set_latency(Duration::from_millis(2 * world.random_below(2)));
     cluster
 }
 

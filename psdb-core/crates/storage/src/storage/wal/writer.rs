@@ -250,8 +250,8 @@ impl Writer {
     fn is_brief(&self, batch: &[Submission]) -> bool {
         let bytes: usize = batch.iter().map(|submission| submission.bytes).sum();
         batch.iter().any(|submission| submission.has_lender)
-            // There `Env::blocking` changes no thread, and it simulates the delay of the disk.
-            && !self.env.blocks_inline()
+            // Only `Env::blocking` simulates the delay of a disk.
+            && self.env.disk().latency().is_zero()
             && self.fast_syncs >= FAST_SERIES
             && bytes <= BRIEF_BYTES
             && self.segment.len + (HEADER_BYTES + bytes) as u64 <= self.capacity(0)
