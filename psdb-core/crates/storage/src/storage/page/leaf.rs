@@ -130,14 +130,20 @@ impl Page {
         start..start + value.len()
     }
 
-    /// Inserts an entry before the `at`-th, or replaces that one if `replaces`. Returns `false` if
-    /// it has no room; the page is unchanged then.
+    /// Inserts an entry before the `at`-th, or replaces that one, which has the same key, if
+    /// `replaces`. Returns `false` if it has no room; the page is unchanged then.
     pub(in crate::storage) fn put_entry(
         &mut self,
         at: usize,
         cell: &ValueCell,
         replaces: bool,
     ) -> bool {
+        // In a full page, a new cell would have to move all others.
+        if replaces && self.cell(at).len() == cell.0.len() {
+            self.cell_mut(at, 0, cell.0.len()).copy_from_slice(&cell.0);
+            return true;
+        }
+
         let old = replaces.then(|| self.cell(at).to_vec());
         if replaces {
             self.remove_cell(at);
