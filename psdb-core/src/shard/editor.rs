@@ -5,6 +5,7 @@
 //!
 //! **See also:** `worker::changes` and `worker::many`, which choose the documents.
 
+use super::write::check_next_version;
 use super::{check_limits, holds, unset};
 use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{DocumentChange, Edit, Expected, Fields, WriteOp};
@@ -153,34 +154,34 @@ impl Editor {
 
     /// Plans the edit of a stored document.
     pub(crate) fn change(&self, stored: EncodedDocument, meter: &Meter) -> Result<Planned> {
-        let metadata = stored.metadata()?;
-        let (id, if_version) = (metadata.id.clone(), Some(metadata.version));
+        let old = stored.metadata()?;
+        let (id, old_version) = (old.id.clone(), old.version);
+        let if_version = Some(old_version);
+        let next = Metadata { version: old_version.saturating_add(1), updated_at: self.now, ..old };
         let replace = |body: EncodedDocument| {
-            (WriteOp::Replace { id: id.clone(), body: body.bytes().clone(), if_version }, body)
+            let new = body.with_metadata(&next);
+            (WriteOp::Replace { id: id.clone(), body: body.bytes().clone(), if_version }, new)
         };
-        let (operation, body) = match &self.action {
+        let (operation, new) = match &self.action {
             Action::Delete => {
                 let operation = WriteOp::Delete { id: id.clone(), if_version };
-                let version = metadata.version;
+                let version = old_version;
                 return Ok(Planned { id, operation, version, old: Some(stored), new: None });
             }
             Action::Update(fields, paths) => {
                 let patch = self.patch(fields, &stored, meter)?;
-                let body = stored.without_metadata().merged(&patch);
                 if paths.is_empty() {
+                    let new = stored.patched(&patch, &next);
                     let patch = patch.bytes().clone();
-                    (WriteOp::Update { id: id.clone(), patch, if_version }, body)
+                    (WriteOp::Update { id: id.clone(), patch, if_version }, new)
                 } else {
-                    replace(unset::without(body, paths)?)
+                    replace(unset::without(stored.without_metadata().merged(&patch), paths)?)
                 }
             }
             Action::Replace(fields) => replace(fields.of(&stored, meter)?),
         };
-        check_limits(self.level, Some(&stored), &body)?;
-
-        let version = metadata.version.saturating_add(1);
-        let new = body.with_metadata(&Metadata { version, updated_at: self.now, ..metadata });
-        Ok(Planned { id, operation, version, old: Some(stored), new: Some(new) })
+        check_next_version(self.level, &stored, &new)?;
+        Ok(Planned { id, operation, version: next.version, old: Some(stored), new: Some(new) })
     }
 
     /// The fields that an update sets in `document`.

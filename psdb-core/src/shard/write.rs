@@ -216,12 +216,10 @@ impl Draft<'_> {
         match mutation {
             WriteOp::Insert { id, body } => self.insert(id, body),
             WriteOp::Update { id, patch, if_version } => {
-                self.overwrite((id, if_version), patch, |old, patch| {
-                    old.without_metadata().merged(&patch)
-                })
+                self.overwrite((id, if_version), patch, EncodedDocument::patched)
             }
             WriteOp::Replace { id, body, if_version } => {
-                self.overwrite((id, if_version), body, |_, body| body)
+                self.overwrite((id, if_version), body, |_, body, next| body.with_metadata(next))
             }
             WriteOp::Delete { id, if_version } => {
                 let effect = self.document(id)?;
@@ -267,23 +265,23 @@ impl Draft<'_> {
         Ok(metadata.version)
     }
 
-    /// Replaces a document by what `combine` makes of it and the new body.
+    /// Replaces a document by what `combine` makes of it, the new body and the next metadata.
     fn overwrite(
         &mut self,
         (id, if_version): (DocumentId, Option<u64>),
         body: Bytes,
-        combine: fn(&EncodedDocument, EncodedDocument) -> EncodedDocument,
+        combine: fn(&EncodedDocument, &EncodedDocument, &Metadata) -> EncodedDocument,
     ) -> Result<u64, Failure> {
         let WriteContext { now, level, bodies, .. } = *self.context;
         let body = checked_body(body, bodies)?;
         let effect = self.document(id)?;
         let (document, old) = in_version(effect, if_version)?;
-        let body = combine(document, body);
-        check_limits(level, Some(document), &body)?;
 
         // No document gets 2^64 updates, but a forged snapshot must not cause a panic here.
         let version = old.version.saturating_add(1);
-        effect.after = Some(body.with_metadata(&Metadata { version, updated_at: now, ..old }));
+        let next = combine(document, &body, &Metadata { version, updated_at: now, ..old });
+        check_next_version(level, document, &next)?;
+        effect.after = Some(next);
         Ok(version)
     }
 }
@@ -300,6 +298,17 @@ pub(crate) fn check_limits(
     } else {
         check_body_size(body)
     }
+}
+
+/// As [`check_limits`], for the body of a stored document.
+pub(super) fn check_next_version(
+    level: u32,
+    before: &EncodedDocument,
+    next: &EncodedDocument,
+) -> Result<()> {
+    // Few documents are so close to a limit that their metadata decides.
+    check_limits(level, Some(before), next)
+        .or_else(|_| check_limits(level, Some(before), &next.without_metadata()))
 }
 
 /// The drafted document, if it exists and has the required version.

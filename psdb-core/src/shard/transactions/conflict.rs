@@ -65,13 +65,13 @@ fn expected(
     let before = view.get(id).ok()?;
     let Some(fields) = mutation.fields() else { return Some([before, None]) };
 
-    let mut body = EncodedDocument::from_bytes(fields.clone()).ok()?.without_metadata();
+    let body = EncodedDocument::from_bytes(fields.clone()).ok()?.without_metadata();
     let mut metadata = Metadata { id: id.clone(), version: 1, created_at: now, updated_at: now };
     if let Some(before) = &before {
         let old = before.metadata().ok()?;
         (metadata.version, metadata.created_at) = (old.version.saturating_add(1), old.created_at);
         if let WriteOp::Update { .. } = mutation {
-            body = before.without_metadata().merged(&body);
+            return Some([before.clone(), before.patched(&body, &metadata)].map(Some));
         }
     }
     Some([before, Some(body.with_metadata(&metadata))])

@@ -10,14 +10,14 @@
 //!
 //! **Not supported:** limits of size and nesting. `size` checks them.
 
-use std::iter::once;
+use std::iter::{empty, once};
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::layout::{
     ARRAY, FALSE, FLOAT, INT, LARGE_INT, NULL, OBJECT, ObjectRef, SORTED_ABOVE, STRING, TRUE,
-    VERSION, ValueRef, are_equal, word,
+    VERSION, ValueRef, are_equal, text, word,
 };
 use super::table::{Table, TableSize};
 use crate::codec::key::head;
@@ -160,7 +160,7 @@ impl Builder {
 
     pub(crate) fn close_array(&mut self) {
         let open = self.leave();
-        self.insert_table(open, &[]);
+        self.insert_table(open, empty());
         self.patch_size(open.body);
     }
 
@@ -173,7 +173,7 @@ impl Builder {
 
     fn finish_object(&mut self, open: OpenContainer) -> Result<(), DuplicateName> {
         let order = self.order(open)?;
-        self.insert_table(open, &order);
+        self.insert_table(open, order.iter().map(|ranked| ranked.index));
         Ok(())
     }
 
@@ -207,7 +207,7 @@ impl Builder {
     }
 
     /// Inserts the table of the container in front of its items.
-    fn insert_table(&mut self, open: OpenContainer, order: &[Ranked]) {
+    fn insert_table(&mut self, open: OpenContainer, order: impl ExactSizeIterator<Item = u32>) {
         // Move the items back.
         let offsets = &self.offsets[open.first_offset..];
         let end = self.bytes.len();
@@ -216,7 +216,6 @@ impl Builder {
         self.bytes.copy_within(open.body..end, open.body + table.bytes());
 
         let moved = offsets.iter().map(|offset| offset + table.bytes() as u32);
-        let order = order.iter().map(|ranked| ranked.index);
         let numbers = once(offsets.len() as u32).chain(moved).chain(order);
         let room = &mut self.bytes[open.body..];
         if table.width == 2 {
@@ -238,6 +237,18 @@ impl Builder {
     pub(crate) fn finish(&mut self) -> Result<Bytes, DuplicateName> {
         assert!(self.outer.is_empty(), "{} containers were left open", self.outer.len());
         self.finish_object(self.open)?;
+        Ok(Bytes::from(std::mem::take(&mut self.bytes)))
+    }
+
+    /// As [`Builder::finish`], for a document that has the names of `old` in their order, and maybe
+    /// more between them. If it has no more, they need not be sorted again.
+    pub(super) fn finish_from(&mut self, old: ObjectRef<'_>) -> Result<Bytes, DuplicateName> {
+        let table = Table::of(old.body);
+        if self.offsets.len() != table.count() {
+            return self.finish();
+        }
+        let ranks = if table.count() > SORTED_ABOVE { 0..table.count() } else { 0..0 };
+        self.insert_table(self.open, ranks.map(|rank| table.ranked(rank) as u32));
         Ok(Bytes::from(std::mem::take(&mut self.bytes)))
     }
 
@@ -268,6 +279,30 @@ impl Builder {
         let at = self.bytes.len() - self.open.body;
         self.offsets.extend(fields.map(|field| (at + table.item(field) - entries.start) as u32));
         self.bytes.extend_from_slice(&object.body[entries]);
+    }
+
+    /// As [`Builder::copy_fields`], with the fields of `patch`. One whose name is among `fields`
+    /// takes that place, and the others come last.
+    pub(super) fn merge_fields(
+        &mut self,
+        object: ObjectRef<'_>,
+        fields: Range<usize>,
+        patch: ObjectRef<'_>,
+    ) {
+        let place_of = |at: usize| {
+            let place = object.index_of(text(patch.unread(at).0));
+            place.filter(|place| fields.contains(place)).unwrap_or(fields.end)
+        };
+        let mut places: Vec<_> = (0..patch.len()).map(|at| (place_of(at), at)).collect();
+        places.sort_unstable();
+
+        let mut next = fields.start;
+        for (place, at) in places {
+            self.copy_fields(object, next..place);
+            self.copy_fields(patch, at..at + 1);
+            next = fields.end.min(place + 1);
+        }
+        self.copy_fields(object, next..fields.end);
     }
 
     /// Copies a value of another document.

@@ -36,6 +36,29 @@ pub struct Metadata {
     pub updated_at: Timestamp,
 }
 
+impl Metadata {
+    /// Writes a stored document of about `bytes` bytes, whose other fields `body` writes.
+    fn around(&self, bytes: usize, body: &dyn Fn(&mut Builder)) -> Builder {
+        let mut builder = Builder::with_capacity(bytes);
+        builder.name("_id");
+        builder.string(self.id.as_str());
+        body(&mut builder);
+        builder.name("_version");
+        builder.int(i128::from(self.version));
+        self.created_at.with_text(|created| {
+            builder.name("_created_at");
+            builder.string(created);
+            builder.name("_updated_at");
+            if self.updated_at == self.created_at {
+                builder.string(created);
+            } else {
+                self.updated_at.with_text(|updated| builder.string(updated));
+            }
+        });
+        builder
+    }
+}
+
 impl EncodedDocument {
     /// Splits a document of a user into its id, if it has one, and its body.
     ///
@@ -70,7 +93,7 @@ impl EncodedDocument {
             return self.without(&["_id", version, created, updated]);
         }
 
-        // A stored document, as in each update: its body is in one piece.
+        // A stored document: its body is in one piece.
         let mut builder = Builder::with_capacity(self.0.len());
         builder.copy_fields(root, 1..end);
         finish(builder).expect("the fields of a document are distinct")
@@ -148,24 +171,20 @@ impl EncodedDocument {
 
     /// The stored form of this body.
     pub fn with_metadata(&self, metadata: &Metadata) -> EncodedDocument {
-        let id = metadata.id.as_str();
-        let mut builder = Builder::with_capacity(self.0.len() + id.len() + METADATA_BYTES);
-        builder.name("_id");
-        builder.string(id);
-        builder.copy_fields(self.root(), 0..self.root().len());
-        builder.name("_version");
-        builder.int(i128::from(metadata.version));
-        metadata.created_at.with_text(|created| {
-            builder.name("_created_at");
-            builder.string(created);
-            builder.name("_updated_at");
-            if metadata.updated_at == metadata.created_at {
-                builder.string(created);
-            } else {
-                metadata.updated_at.with_text(|updated| builder.string(updated));
-            }
-        });
-        finish(builder).expect("a body has no metadata")
+        let bytes = self.0.len() + metadata.id.as_str().len() + METADATA_BYTES;
+        let body = |builder: &mut Builder| builder.copy_fields(self.root(), 0..self.root().len());
+        finish(metadata.around(bytes, &body)).expect("a body has no metadata")
+    }
+
+    /// The next version of this stored document: its body is [merged](EncodedDocument::merged) with
+    /// `patch`, which is a body too.
+    #[doc(hidden)]
+    pub fn patched(&self, patch: &EncodedDocument, next: &Metadata) -> EncodedDocument {
+        let old = self.root();
+        let fields = 1..old.len() - RESERVED_FIELDS.len();
+        let body = |builder: &mut Builder| builder.merge_fields(old, fields.clone(), patch.root());
+        let mut builder = next.around(self.0.len() + patch.0.len(), &body);
+        EncodedDocument(builder.finish_from(old).expect("a body has no metadata"))
     }
 
     /// The metadata of a stored document.
@@ -205,16 +224,8 @@ impl EncodedDocument {
     /// and gets the new value; a new field is added at the end.
     pub fn merged(&self, patch: &EncodedDocument) -> EncodedDocument {
         let old = self.root();
-        let new = patch.root();
         let mut builder = Builder::with_capacity(self.0.len() + patch.0.len());
-        for (name, value) in old.iter() {
-            builder.name(name);
-            builder.value_ref(new.get(name).unwrap_or(value));
-        }
-        for (name, value) in new.iter().filter(|(name, _)| old.get(name).is_none()) {
-            builder.name(name);
-            builder.value_ref(value);
-        }
-        finish(builder).expect("merged fields are distinct")
+        builder.merge_fields(old, 0..old.len(), patch.root());
+        EncodedDocument(builder.finish_from(old).expect("merged fields are distinct"))
     }
 }

@@ -275,6 +275,40 @@ fn metadata_is_added_read_and_removed() {
     assert_eq!(merged.to_json(), r#"{"x": null, "y": [2]}"#);
 }
 
+proptest! {
+    /// Few names, so that patches meet them. Long texts, so that the width of the table changes.
+    #[test]
+    fn a_patch_gives_the_bytes_of_the_document_written_whole(
+        [old, patch] in prop::array::uniform2(prop::collection::vec(
+            ("[a-h_é]{0,2}", prop_oneof![9 => values(), 1 => Just(Value::String("x".repeat(40_000)))]),
+            0..14,
+        ))
+    ) {
+        let set = |mut fields: Vec<(String, Value)>, new: &[(String, Value)]| {
+            for (name, value) in new {
+                match fields.iter_mut().find(|field| field.0 == *name) {
+                    Some(field) => field.1 = value.clone(),
+                    None => fields.push((name.clone(), value.clone())),
+                }
+            }
+            fields
+        };
+        let encoded = |fields| EncodedDocument::from_value(&Value::Object(fields)).expect("valid");
+        let old = set(Vec::new(), &old);
+        let next = Metadata { version: 3, updated_at: Timestamp(9_000), ..metadata("ada") };
+
+        // The second patch has no new name.
+        let known = old.iter().rev().zip(&patch).map(|(old, new)| (old.0.clone(), new.1.clone()));
+        for patch in [set(Vec::new(), &patch), known.collect()] {
+            let whole = encoded(set(old.clone(), &patch));
+            let (body, patch) = (encoded(old.clone()), encoded(patch));
+            prop_assert_eq!(&body.merged(&patch), &whole);
+            let stored = body.with_metadata(&metadata("ada"));
+            prop_assert_eq!(stored.patched(&patch, &next), whole.with_metadata(&next));
+        }
+    }
+}
+
 /// A document that comes back has its metadata in any order, and nothing in it is guessed.
 #[test]
 fn metadata_from_outside_is_put_in_its_place() {
