@@ -313,6 +313,9 @@ impl Index {
             }
             return;
         };
+        if new.is_some_and(|new| self.fields.are_unchanged(old.root(), new.root())) {
+            return;
+        }
 
         // Wrong numbers in a page file must not cause a panic, so the subtraction saturates.
         let documents = self.documents + u64::from(new.is_some());

@@ -151,6 +151,18 @@ impl IndexedFields {
         entries
     }
 
+    /// Whether two versions of a document certainly have the same entries, without computing them.
+    #[doc(hidden)]
+    pub fn are_unchanged(&self, old: ObjectRef<'_>, new: ObjectRef<'_>) -> bool {
+        let is_unchanged =
+            |(path, place)| match [old, new].map(|document| value_near(document, path, place)) {
+                [Some(ValueRef::Float(a)), Some(ValueRef::Float(b))] => a.to_bits() == b.to_bits(),
+                [a, b] => a == b,
+            };
+        self.lambdas.iter().all(Option::is_none)
+            && self.paths.iter().zip(&self.places).all(is_unchanged)
+    }
+
     /// The whole value of each field; `None` if one is missing.
     #[doc(hidden)]
     pub fn values(&self, document: ObjectRef<'_>) -> Option<Vec<Value>> {
