@@ -17,8 +17,9 @@
 //!    (`plan`).
 //! 2. A queue has a task as long as a change waits in it. Changes of one queue do not run at the
 //!    same time, so they do not disturb each other.
-//! 3. "No document matches" is answered only if this replica still led after the request had
-//!    arrived.
+//! 3. An answer that no condition checks, such as "no document matches", is given only if this
+//!    replica still led after the request had arrived. Other changes need no read barrier: if
+//!    their state was old, their entry is not committed, or its condition fails.
 //!
 //! **See also:** `protocol::change` for the requests.
 
@@ -77,8 +78,16 @@ pub(super) struct Waiting {
     pub(super) hold: Option<QueuePlace>,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<Answer<ShardResponse>>,
-    /// Whether this replica has confirmed that it leads since the request arrived.
-    pub(super) is_confirmed: bool,
+    pub(super) lead: Lead,
+}
+
+/// Whether this replica has confirmed that it leads, since a request arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lead {
+    Unconfirmed,
+    /// The answer waits for that.
+    Wanted,
+    Confirmed,
 }
 
 impl Waiting {
@@ -141,8 +150,8 @@ impl Changes {
         changes.into_iter().rev().for_each(|waiting| queue.push_front(waiting));
     }
 
-    /// Notes that this replica leads now. Returns the latest deadline of the changes that wait. If
-    /// there are none, removes the queue and returns `None`.
+    /// Returns the latest deadline of the changes that wait. If there are none, removes the queue
+    /// and returns `None`.
     fn begin_round(&self, key: &QueueKey) -> Option<Instant> {
         let mut queues = self.0.lock();
         let latest = queues.get(key).and_then(|queue| queue.iter().map(|w| w.deadline).max());
@@ -155,12 +164,15 @@ impl Changes {
     /// Notes that this replica has confirmed its lead after the first `count` changes had arrived.
     fn confirm(&self, key: &QueueKey, count: usize) {
         if let Some(queue) = self.0.lock().get_mut(key) {
-            queue.iter_mut().take(count).for_each(|waiting| waiting.is_confirmed = true);
+            queue.iter_mut().take(count).for_each(|waiting| waiting.lead = Lead::Confirmed);
         }
     }
 
-    fn count(&self, key: &QueueKey) -> usize {
-        self.0.lock().get(key).map_or(0, VecDeque::len)
+    /// How many changes wait, if one of them wants the lead confirmed.
+    fn to_confirm(&self, key: &QueueKey) -> Option<usize> {
+        let queues = self.0.lock();
+        let queue = queues.get(key)?;
+        queue.iter().any(|waiting| waiting.lead == Lead::Wanted).then_some(queue.len())
     }
 }
 
@@ -180,9 +192,11 @@ impl Core {
         let matching =
             self.wait_queues.on_matches(&self.env, (shard, replica), (database, None), known);
         let timeout = held.and(matching.await).pass(&self.env, timeout).await;
+        let mut lead = Lead::Unconfirmed;
         if let Target::First { filter, .. } = &request.change.target {
             // The search has to see the transactions that were committed before this request.
             replica.read_barrier(timeout).await?;
+            lead = Lead::Confirmed;
             let bindings = request.programs.bindings();
             let reads = || vec![Reads::of_filter(database, filter.as_deref(), &bindings, false)];
             self.intents.state_without_intents(shard, replica, &reads, timeout).await?;
@@ -190,8 +204,7 @@ impl Core {
 
         let (answer, answered) = oneshot::channel();
         let deadline = self.env.instant() + timeout;
-        let is_confirmed = false;
-        let waiting = Waiting { request, hold: None, deadline, answer, is_confirmed };
+        let waiting = Waiting { request, hold: None, deadline, answer, lead };
 
         let long = replica.reads_may_wait().then(|| long_key(&waiting));
         self.wait_in_queue(QueueKey { shard, long }, replica, waiting);
@@ -220,14 +233,15 @@ impl Core {
     async fn serve_queue(self: Arc<Self>, key: QueueKey, replica: Group<Shard>) {
         while let Some(deadline) = self.changes.begin_round(&key) {
             let timeout = deadline.elapsed_since(self.env.instant());
-            let arrived = self.changes.count(&key);
-            if let Err(refusal) = replica.read_barrier(timeout).await {
-                for waiting in self.changes.take(&key) {
-                    waiting.answer(Err(refusal.clone()));
+            if let Some(arrived) = self.changes.to_confirm(&key) {
+                if let Err(refusal) = replica.read_barrier(timeout).await {
+                    for waiting in self.changes.take(&key) {
+                        waiting.answer(Err(refusal.clone()));
+                    }
+                    continue;
                 }
-                continue;
+                self.changes.confirm(&key, arrived);
             }
-            self.changes.confirm(&key, arrived);
 
             if key.long.is_some() {
                 self.long_round(&key, &replica, timeout).await;

@@ -6,7 +6,7 @@
 use std::mem;
 
 use super::plan::{Pace, Planner, Step};
-use super::{ChangeRequest, Waiting};
+use super::{ChangeRequest, Lead, Waiting};
 use crate::codec::{EncodedDocument, digest};
 use crate::protocol::{ChangeOutcome, Commit, Committed, Kept, Note, Returned, ShardResponse};
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
@@ -111,7 +111,7 @@ impl Round {
             }
             Ok(Step::Refused(error, _))
                 if matches!(error.code(), Code::Unavailable | Code::DataLoss)
-                    || (waiting.is_confirmed && is_planted(PlantedBug::ErrorBeforeEntry)) =>
+                    || is_planted(PlantedBug::ErrorBeforeEntry) =>
             {
                 waiting.answer(Err(error.into()));
             }
@@ -123,7 +123,9 @@ impl Round {
             // No condition checks the rest. So it has to come from a state that is written, and
             // that is not older than the request.
             Ok(Step::Later) => self.later.push(waiting),
-            _ if !waiting.is_confirmed => self.later.push(waiting),
+            _ if waiting.lead != Lead::Confirmed => {
+                self.later.push(Waiting { lead: Lead::Wanted, ..waiting });
+            }
             Ok(Step::NoMatch) if *is_old => {
                 waiting.answer(Ok(ShardResponse::Changed(ChangeOutcome::NoMatch)));
             }
