@@ -13,6 +13,7 @@ mod claims;
 mod clocks;
 mod computed_changes;
 mod conditions;
+mod counts;
 mod damage;
 mod damaged_logs;
 mod databases;

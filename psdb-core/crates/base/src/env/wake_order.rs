@@ -20,6 +20,8 @@ use super::task::{RuntimeId, has_runtime, runtime_id};
 thread_local! {
     /// How many tasks this thread has started in its simulation; 0 without a simulation.
     static STARTED: Cell<u64> = const { Cell::new(0) };
+    /// How often this thread has run one of these tasks.
+    static TURNS: Cell<u64> = const { Cell::new(0) };
     /// The tasks that the running task has woken; `None` between two tasks.
     static WOKEN: RefCell<Option<Vec<Arc<Numbered>>>> = const { RefCell::new(None) };
     /// The runtime for which [`begin`] was called.
@@ -34,6 +36,12 @@ pub fn begin() {
     STARTED.set(STARTED.get().max(1));
     SORTED_RUNTIME.set(Some(runtime_id()));
     SORTER.set(None);
+}
+
+/// How often this thread has run a task of its simulation: at its start, or after a wake-up.
+#[doc(hidden)]
+pub fn turns() -> u64 {
+    TURNS.get()
 }
 
 /// Wakes a task after the caller has stopped, with the others that it wakes until then.
@@ -91,6 +99,7 @@ impl<F: Future + ?Sized> Future for Ordered<F> {
             || Arc::new(Numbered { number: *number, waker: context.waker().clone() }).into();
         let mut context = Context::from_waker(waker.get_or_insert_with(numbered));
 
+        TURNS.set(TURNS.get() + 1);
         let _turn = Turn::begin();
         future.as_mut().map_or(Poll::Pending, |future| future.as_mut().poll(&mut context))
     }
