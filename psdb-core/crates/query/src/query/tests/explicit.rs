@@ -181,3 +181,14 @@ fn a_lambda_that_would_grow_exponentially_is_refused() {
         assert!(error.to_string().contains("once its times are written out"), "{error}");
     }
 }
+
+#[test]
+fn a_lambda_that_grows_beyond_the_limit_is_refused_because_of_its_times() {
+    let compared = format!("lambda d: [{}]", "d.at == now, ".repeat(1_000));
+    let error = explicit(&compared, &|_| None, &Known::Data, Role::Query).err().unwrap();
+    assert!(error.to_string().contains("once its times are written out"), "{error}");
+
+    // A list of constants may still be longer.
+    let listed = format!("lambda d: d.at == {NOON} and d.n in [{}]", "1234, ".repeat(20_000));
+    Program::compile(&sent(&listed)).unwrap();
+}

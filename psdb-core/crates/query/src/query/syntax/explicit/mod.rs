@@ -19,12 +19,13 @@ use std::collections::BTreeSet;
 
 use super::ast::{Argument, Binary, Comprehension, Kind, Literal, Made, Node, Target, Unary};
 use super::known::{Form, Known};
-use super::lexer::invalid;
+use super::lexer::{invalid, tokens};
 use super::{parser, printer};
 use crate::query::eval::datetime::DateTime;
 use crate::query::eval::object::{Method, Type};
 use crate::query::lambda::{Named, in_order};
-use crate::types::{Result, Value};
+use crate::query::limits::TEXT_BYTES;
+use crate::types::{Error, Result, Value};
 use renaming::Renaming;
 pub(crate) use renaming::with_new_name;
 
@@ -128,17 +129,25 @@ pub(crate) fn explicit(
             writer.read_computed(&mut body, &result);
         }
         if writer.copied > COPIED_BYTES {
-            let reason = "the lambda is too large once its times are written out";
-            return Err(invalid(reason, 1, Some("nest fewer comparisons and lists of times")));
+            return Err(too_large());
         }
 
         let Writer { hidden, is_changed, .. } = writer;
         if hidden.is_empty() {
             let changed = is_changed.then(|| printer::print_lambda(&parameter, &body));
+            // The lexer's own error would name the size of a text that the user has not written.
+            if changed.as_ref().is_some_and(|it| it.len() > TEXT_BYTES && tokens(it).is_err()) {
+                return Err(too_large());
+            }
             return Ok(Explicit { changed, result, renamed });
         }
         renamed.extend(hidden.into_iter().map(|name| Renaming::of(name, text)));
     }
+}
+
+fn too_large() -> Error {
+    let reason = "the lambda is too large once its times are written out";
+    invalid(reason, 1, Some("nest fewer comparisons and lists of times"))
 }
 
 /// False if a lambda certainly has no time, and no method of `dict` that is not called.
