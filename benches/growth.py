@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures what happens to lookups, sorts and indexes when the data grows tenfold and a hundredfold.
 
-    python3 benches/growth.py BINARY [--sizes 10000,100000,1000000] [--write docs/benchmarks/growth.md]
+    python3 benches/growth.py BINARY [--sizes 10000,100000,1000000] [--write]
 
 BINARY is a release build of `psdb`. It runs as a shell on an embedded database in a folder, and gets
 the same commands as from a user. SQLite runs in this process through Python's `sqlite3`, with its
@@ -15,7 +15,6 @@ refuses a question has a `-`.
 import argparse
 import json
 import os
-import platform
 import random
 import sqlite3
 import statistics
@@ -24,17 +23,8 @@ import sys
 import tempfile
 import time
 
-HEAD = """# Ten and a hundred times the data
-
-`python3 benches/growth.py BINARY --write docs/benchmarks/growth.md` writes this page, down to the last
-heading. `BINARY` is a release build of `psdb`.
-
-Documents have about 100 bytes, random ids, and an indexed number `n` in random order. PSDB is a shell
-on an embedded database in a directory; its time includes sending the command and the answer through a
-pipe. SQLite runs inside Python, on a file, with the same documents as JSON text and an index on
-`json_extract`. Reads are medians of three runs, and writes run once.
-"""
-LAST_HEADING = "## What the figures say\n"
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "..", "scripts"))
+from figures import write_section  # noqa: E402
 
 FIELD = "json_extract(doc, '$.n')"
 
@@ -201,18 +191,11 @@ def table(sizes, results):
     return "\n".join(lines)
 
 
-def processor():
-    """The cores, the model and the architecture of this machine."""
-    with open("/proc/cpuinfo", encoding="utf-8") as lines:
-        models = [line.split(":", 1)[1].strip() for line in lines if line.startswith("model name")]
-    return f"{os.cpu_count()} cores, {models[0] if models else 'unknown model'}, {platform.machine()}"
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
     parser.add_argument("binary")
     parser.add_argument("--sizes", default="10000,100000,1000000")
-    parser.add_argument("--write", metavar="PAGE", help="write the figures to this page")
+    parser.add_argument("--write", action="store_true", help="write the figures to docs/benchmarks/data.md")
     arguments = parser.parse_args()
 
     sizes = [int(size) for size in arguments.sizes.split(",")]
@@ -223,14 +206,7 @@ def main():
         print(table([size], results), flush=True)
 
     if arguments.write:
-        text = ""
-        if os.path.exists(arguments.write):
-            with open(arguments.write, encoding="utf-8") as page:
-                _, _, text = page.read().partition(LAST_HEADING)
-        machine = f"- processor: {processor()}\n- sqlite: {sqlite3.sqlite_version}"
-        figures = f"{machine}\n\n{table(sizes, results)}\n"
-        with open(arguments.write, "w", encoding="utf-8") as page:
-            page.write(f"{HEAD}\n{figures}\n{LAST_HEADING}{text}")
+        write_section("data.md", "growth", table(sizes, results), [f"SQLite {sqlite3.sqlite_version}"])
 
 
 if __name__ == "__main__":

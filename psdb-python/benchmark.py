@@ -1,9 +1,10 @@
 """Measures the package beside sqlite3 and pymongo, and prints tables in Markdown.
 
-usage: python psdb-python/benchmark.py [--server PSDB_SERVER] [--write docs/benchmarks/python.md]
+usage: python psdb-python/benchmark.py [--server PSDB_SERVER] [--write]
 
 It measures the installed package, which should be a release build. With `--server` it also measures
 three replicas, beside MongoDB; that needs `mongod` on the PATH, and the package pymongo.
+`--write` replaces its figures in docs/benchmarks/embedded.md and docs/benchmarks/cluster.md.
 """
 
 import argparse
@@ -16,6 +17,7 @@ import random
 import sqlite3
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -25,31 +27,14 @@ from typing import Any, NamedTuple
 
 import psdb
 
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "scripts"))
+from figures import write_section  # noqa: E402
+
 DOCUMENTS = 100_000
 ROUNDS = 5
 SECONDS = 1.0
 BATCH = 1_000
 PORT = 26_000
-
-HEAD = """# Python beside sqlite3 and pymongo
-
-`python psdb-python/benchmark.py --server target/release/psdb-server --write docs/benchmarks/python.md`
-writes this page. It needs a release build of the package, `mongod` and pymongo.
-
-One thread makes the calls of an application, with default settings and a new value each time. Dicts
-go in and come out. There are 100,000 documents of about 220 bytes, with one index on a text. The
-engines take turns: one round to warm the caches, then five of about a second. A rate is their median.
-CPU-µs is the processor time of one call, in the client and in all servers.
-
-| engine | what runs |
-|---|---|
-| PSDB | `psdb.open`, or `psdb.connect` to three masters and three workers; real lambdas |
-| sqlite3 | a file with WAL and `synchronous = FULL`, JSON text with `json.dumps` and `json.loads`, an index on an expression, and a cache that holds all documents |
-| pymongo | a replica set of three. Writes wait for the journal of a majority. Reads have the read concern `majority`, which is weaker than PSDB's linearizable reads |
-
-In each find, PSDB collects the outside values of the lambda and plans the query. sqlite3 runs a
-prepared statement.
-"""  # noqa: E501
 
 Document = dict[str, Any]
 
@@ -226,24 +211,26 @@ def compare(ours: Engine, rival: Engine) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--server")
-    parser.add_argument("--write", type=Path)
+    parser.add_argument("--write", action="store_true")
     arguments = parser.parse_args()
 
-    versions = f"Python {platform.python_version()}, SQLite {sqlite3.sqlite_version}"
-    page = f"\n## In your process\n\n{os.cpu_count()} cores, {versions}.\n\n"
+    def publish(page: str, table: str, rivals: list[str]) -> None:
+        print(table)
+        if arguments.write:
+            rivals[-1] += f" in Python {platform.python_version()}"
+            write_section(page, "python", table, rivals)
+
     with tempfile.TemporaryDirectory() as directory:
         place = Path(directory)
         with psdb.open(place / "psdb") as db:
-            page += compare(of_psdb(db), of_sqlite(place / "sqlite"))
+            table = compare(of_psdb(db), of_sqlite(place / "sqlite"))
+        publish("embedded.md", table, [f"SQLite {sqlite3.sqlite_version}"])
         if arguments.server:
             mongod = subprocess.check_output(["mongod", "--version"], text=True).split()[2]
-            versions = f"MongoDB {mongod[1:]}, pymongo {importlib.import_module('pymongo').version}"
-            page += f"\n## With three replicas\n\nAll servers share these cores. {versions}.\n\n"
+            pymongo = importlib.import_module("pymongo").version
             with psdb_cluster(arguments.server, place) as ours, mongo_cluster(place) as rival:
-                page += compare(ours, rival)
-    print(page)
-    if arguments.write:
-        arguments.write.write_text(HEAD + page)
+                table = compare(ours, rival)
+            publish("cluster.md", table, [f"MongoDB {mongod[1:]}", f"pymongo {pymongo}"])
 
 
 if __name__ == "__main__":

@@ -1,28 +1,17 @@
 //! Measures how evenly the bytes are spread after two workers have joined three.
+//! `docs/benchmarks/operation.md` has the method.
 
-use std::path::Path;
 use std::time::Duration;
 
-use psdb_benches::{Report, load, machine, scratch};
+use psdb_benches::{Report, scratch};
 use psdb_core::{Cluster, Error};
 use serde_json::json;
-
-const HEAD: &str = "# Bytes on five workers
-
-`cargo bench --manifest-path benches/Cargo.toml --bench balance` writes this page, down to the last
-heading.
-
-Three workers in one process have 16 shards with three replicas, on real files. One database uses 4
-of the shards, and the others are empty. Then two workers join. The bytes are counted when no replica
-has moved for 10 seconds.
-";
 
 const DOCUMENT_BYTES: usize = 5_000;
 const QUIET_SECONDS: u32 = 10;
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let load_before = load();
     let mut report = Report::default();
     for megabytes in [5, 50, 500] {
         let bytes = spread(megabytes).await?;
@@ -40,8 +29,7 @@ async fn main() -> Result<(), Error> {
     }
 
     report.print_goals();
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/balance.md");
-    report.write(&page, HEAD, &machine(&load_before));
+    report.write_section("operation.md", "balance", "");
     Ok(())
 }
 

@@ -5,8 +5,8 @@
 //!
 //! `--quick` measures one round. With `--long` each row takes 10 s, not 2 s. `--check` exits with 1
 //! when a goal is missed. The last line is `goals met: N of M`. Other arguments select the rows
-//! that contain one of them, for a profile: `'insert | 256 | PSDB |'`. Only full runs write the
-//! page.
+//! that contain one of them, for a profile: `'insert | 256 | PSDB |'`. Only full runs write
+//! their section of `docs/benchmarks/cluster.md`.
 
 mod engines;
 mod load;
@@ -17,27 +17,8 @@ use std::time::Duration;
 
 use engines::{Engine, Kind};
 use load::Operation::{self, Get, Insert, Update};
-use psdb_benches::{Etcd, Measured, Report, machine, psdb_server, unless_stopped};
+use psdb_benches::{Etcd, Measured, Report, benchmark_page, psdb_server, unless_stopped};
 
-const HEAD: &str = "# Single reads and writes, beside etcd and SQLite
-
-`cargo bench --manifest-path benches/Cargo.toml --bench cluster` writes this page, down to the last
-heading.
-
-Documents have 1 KB. Writes are synced and reads are linearizable. The engines take turns, and the
-figures are those of the median round of three. Servers and clients share the processor.
-
-| engine | what runs |
-|---|---|
-| PSDB | three masters and three workers as processes, with default settings, and the Rust client |
-| PSDB, plain gRPC | the same, asked through all workers in turn, as programs in other languages do |
-| etcd | three members with default settings, asked at their leader. An update writes the whole value |
-| PSDB, embedded | `Cluster::open`, with a task for each client |
-| SQLite | WAL and `synchronous = FULL`, with a thread for each client and one connection |
-| floor | a tonic server in the process of the clients that only echoes; a write with `fdatasync` |
-
-![Operations per second of PSDB and etcd](cluster.svg)
-";
 const COLUMNS: &str = "\
 | operation | clients | engine | per second | p50 µs | p99 µs | CPU-µs, servers | CPU-µs, clients |
 |---|---:|---|---:|---:|---:|---:|---:|";
@@ -96,7 +77,6 @@ async fn main() {
 
     let etcd = Etcd::version().expect("etcd is installed; Debian has it as etcd-server");
     let server = psdb_server();
-    let load_before = psdb_benches::load();
     let mut rows = all_rows();
     rows.retain(|row| selected.is_empty() || selected.iter().any(|part| row.name().contains(part)));
     unless_stopped(measure(&mut rows, rounds, time, &server)).await;
@@ -105,17 +85,13 @@ async fn main() {
     let table = format!("{COLUMNS}\n{}\n", lines.join("\n"));
     println!("{table}");
     let mut report = goals(&rows);
-    report.figure("rivals", format!("{etcd}, SQLite {}", rusqlite::version()));
+    report.rival(etcd);
+    report.rival(format!("SQLite {}", rusqlite::version()));
     report.print_goals();
 
     if !has("--quick") && !has("--long") && selected.is_empty() {
-        let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks");
-        report.write(
-            &pages.join("cluster.md"),
-            &format!("{HEAD}\n{table}"),
-            &machine(&load_before),
-        );
-        std::fs::write(pages.join("cluster.svg"), picture_of(&rows)).expect("a picture");
+        report.write_section("cluster.md", "cluster", &table);
+        std::fs::write(benchmark_page("cluster.svg"), picture_of(&rows)).expect("a picture");
     }
 
     let (met, all) = report.met();

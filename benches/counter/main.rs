@@ -1,23 +1,11 @@
 //! Measures how fast many clients count up one document, and checks the result.
+//! `docs/benchmarks/embedded.md` has the method.
 
-use std::path::Path;
 use std::sync::Mutex;
 
-use psdb_benches::{Rate, Report, load, machine, rate, scratch};
+use psdb_benches::{Rate, Report, rate, scratch};
 use psdb_core::{Cluster, Database, Error, Value};
 use serde_json::json;
-
-const HEAD: &str = "# Incrementing one document
-
-`cargo bench --manifest-path benches/Cargo.toml --bench counter` writes this page, down to the last
-heading.
-
-32 clients increment one field 100,000 times in all, and each increment is synced. PSDB is embedded,
-and gets a lambda as the patch. SQLite has WAL and `synchronous = FULL`, and gets one `UPDATE` with
-`json_set`. *By hand* is PSDB with the loop that MongoDB users know as \"update if current\": read, write
-if the version is the same, and retry if not. It increments only 3,200 times. Figures are increments
-per second of one run, and in brackets the processor time of one increment in microseconds.
-";
 
 const CLIENTS: u64 = 32;
 const COUNTS: u64 = 100_000;
@@ -25,16 +13,15 @@ const COUNTS_BY_HAND: u64 = 3_200;
 const ID: &str = "visits";
 
 fn main() {
-    let load_before = load();
     let ours = psdb(COUNTS, with_lambda);
     let rates = [("PSDB", ours), ("SQLite", sqlite()), ("by hand", psdb(COUNTS_BY_HAND, by_hand))];
 
     let mut report = Report::default();
+    report.rival(format!("SQLite {}", rusqlite::version()));
     report.rates("increment", rates.into());
     report.at_least("increments per second", ours.per_second, 5_000.0);
     report.print_goals();
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/counter.md");
-    report.write(&page, HEAD, &machine(&load_before));
+    report.write_section("embedded.md", "counter", "");
 }
 
 fn psdb<F: Future<Output = ()> + Send + 'static>(counts: u64, count: fn(Database) -> F) -> Rate {

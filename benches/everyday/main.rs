@@ -1,5 +1,5 @@
 //! Measures what an application asks all day, with a new value in every call: an embedded database
-//! beside SQLite. `docs/benchmarks/everyday.md` has the method and the options.
+//! beside SQLite. `docs/benchmarks/embedded.md` has the method and the options.
 //!
 //! The engines are `psdb` and `sqlite`. The last line is `goals met: N of M`. Only full runs write
 //! their section of the page.
@@ -10,13 +10,11 @@ mod rows;
 mod sqlite;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use engine::{Engine, Kind};
 use psdb_benches::{
-    Options, People, Rate, Report, cpu_time, load, machine, rate_of_rounds, unless_stopped,
-    with_commas,
+    Options, People, Rate, Report, cpu_time, rate_of_rounds, unless_stopped, with_commas,
 };
 use rows::{Goal, Row};
 
@@ -44,19 +42,17 @@ async fn main() {
     let options = Options::from_arguments(&names, &Kind::ALL.map(Kind::name));
     let people = People { stored: options.documents, json_bytes: JSON_BYTES };
 
-    let load_before = load();
     let figures = unless_stopped(measure(&options, people)).await;
 
     let mut report = Report::default();
     let table = table(&figures, &mut report);
     println!("\n{table}");
-    report.figure("rival", format!("SQLite {}", rusqlite::version()));
+    report.rival(format!("SQLite {}", rusqlite::version()));
     report.print_goals();
 
     if options.is_full() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/everyday.md");
-        let heading = format!("Embedded, {} documents", with_commas(people.stored));
-        report.write_section(&page, &heading, &table, &machine(&load_before));
+        let name = format!("everyday, {}", with_commas(people.stored));
+        report.write_section("embedded.md", &name, &table);
     }
 
     let (met, all) = report.met();

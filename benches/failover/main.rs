@@ -1,5 +1,5 @@
 //! Measures how long writes stop when a leader dies, beside etcd: the distribution over many kills,
-//! with default timers, in real time.
+//! with default timers, in real time. `docs/benchmarks/operation.md` has the method.
 //!
 //! Several lanes run at the same time, because each of them mostly waits. A lane has a PSDB in this
 //! process, a PSDB of several processes, and an etcd, which take turns. One client writes without a
@@ -22,19 +22,7 @@ use std::path::Path;
 use futures_util::future::join_all;
 use gaps::Gaps;
 use in_process::InProcess;
-use psdb_benches::{Etcd, Report, load, machine, psdb_server, unless_stopped};
-
-const HEAD: &str = "# Failover
-
-`cargo bench --manifest-path benches/Cargo.toml --bench failover` writes this page, down to the last
-heading.
-
-PSDB is three masters and three workers, in one process or as processes of `psdb-server`; etcd is
-three processes. All have default timers, and take turns in real time. The leader's process is
-killed (SIGKILL), frozen (SIGSTOP) or stopped (SIGTERM). A gap is the longest time between two
-acknowledged writes of a client that writes without pause. For *new databases*, the leading master
-is killed.
-";
+use psdb_benches::{Etcd, Report, psdb_server, unless_stopped};
 
 /// How many clusters of each kind run at the same time.
 const LANES: usize = 5;
@@ -60,7 +48,6 @@ async fn main() {
     let program = psdb_server();
     let etcd = Etcd::version();
 
-    let load_before = load();
     let lanes = (0..LANES).map(|_| lane(turns, &program, etcd.is_some()));
     let mut gaps = Gaps::default();
     for lane in unless_stopped(join_all(lanes)).await {
@@ -68,15 +55,15 @@ async fn main() {
     }
 
     let mut report = Report::default();
+    if let Some(version) = etcd {
+        report.rival(version);
+    }
     gaps.report(&mut report);
     compare(&mut report, &gaps);
     report.print_goals();
 
     if !has("--quick") {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/failover.md");
-        let mut machine = machine(&load_before);
-        machine.push(("etcd".to_owned(), etcd.unwrap_or_else(|| "not installed".to_owned())));
-        report.write(&page, HEAD, &machine);
+        report.write_section("operation.md", "failover", "");
     }
 
     let (met, all) = report.met();

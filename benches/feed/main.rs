@@ -14,9 +14,7 @@ mod source;
 mod turns;
 mod writes;
 
-use std::path::Path;
-
-use psdb_benches::{Options, Report, load, machine, psdb_server, unless_stopped};
+use psdb_benches::{Options, Report, psdb_server, unless_stopped};
 use source::Kind;
 use writes::Setting;
 
@@ -28,7 +26,6 @@ async fn main() {
     let server = psdb_server();
 
     let mut report = Report::default();
-    let load_before = load();
     let tables = unless_stopped(async {
         let mut tables = readers::tables(&server, &options, &mut report).await;
         tables.push(writes::table(&server, &options, &mut report).await);
@@ -43,8 +40,7 @@ async fn main() {
     report.print_goals();
 
     if options.is_full() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/feed.md");
-        report.write_section(&page, "Figures", &text, &machine(&load_before));
+        report.write_section("feed.md", "feed", &text);
     }
 
     let (met, all) = report.met();

@@ -48,8 +48,8 @@ pub async fn tables(server: &Path, options: &Options, report: &mut Report) -> Ve
     let mut sources = Vec::new();
     for kind in &kinds {
         match kind {
-            Kind::Etcd => report.figure("rival", Etcd::version().expect("etcd is on the PATH")),
-            Kind::Mongo => report.figure("rival", Mongo::version().expect("mongod is on the PATH")),
+            Kind::Etcd => report.rival(Etcd::version().expect("etcd is on the PATH")),
+            Kind::Mongo => report.rival(Mongo::version().expect("mongod is on the PATH")),
             Kind::Psdb | Kind::Grpc => {}
         }
         sources.push(kind.start(server).await);

@@ -1,13 +1,12 @@
-//! Measures HTTP beside plain gRPC on one cluster. `docs/benchmarks/http.md` has the method.
+//! Measures HTTP beside plain gRPC on one cluster. `docs/benchmarks/cluster.md` has the method.
 
 use std::fmt::Write as _;
-use std::path::Path;
 use std::time::Duration;
 
 use psdb_benches::lookups::{Caller, MOST_CLIENTS, Row};
 use psdb_benches::{
-    Measured, Options, People, Rate, Report, Round, Servers, load, machine, psdb_server,
-    rate_of_rounds, unless_stopped, with_commas,
+    Measured, Options, People, Rate, Report, Round, Servers, psdb_server, rate_of_rounds,
+    unless_stopped, with_commas,
 };
 
 const ROUND_TIME: Duration = Duration::from_secs(1);
@@ -22,16 +21,14 @@ const COLUMNS: &str = "\
 async fn main() {
     let names: Vec<String> = Row::all().into_iter().map(Row::name).collect();
     let options = Options::from_arguments(&names, &[]);
-    let load_before = load();
     let mut report = Report::default();
     let table = unless_stopped(measure(&options, &mut report)).await;
 
     println!("\n{table}");
     report.print_goals();
     if options.is_full() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/http.md");
-        let heading = format!("Three replicas, {} documents", with_commas(options.documents));
-        report.write_section(&page, &heading, &table, &machine(&load_before));
+        let name = format!("http, {}", with_commas(options.documents));
+        report.write_section("cluster.md", &name, &table);
     }
     let (met, all) = report.met();
     println!("goals met: {met} of {all}");

@@ -1,4 +1,5 @@
 //! Measures the processor time of a cluster while no client uses it, beside etcd.
+//! `docs/benchmarks/operation.md` has the method.
 //!
 //! A PSDB in this process, a PSDB of several processes and an etcd are idle at the same time. For
 //! each, only the processor time of its own processes counts.
@@ -11,19 +12,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use psdb_benches::{
-    Etcd, Report, Servers, TIMEOUT, cpu_time, load, machine, psdb_server, scratch, unless_stopped,
+    Etcd, Report, Servers, TIMEOUT, cpu_time, psdb_server, scratch, unless_stopped,
 };
 use psdb_core::Cluster;
-
-const HEAD: &str = "# An idle cluster
-
-`cargo bench --manifest-path benches/Cargo.toml --bench idle` writes this page, down to the last
-heading.
-
-PSDB is three masters and three workers with 16 shards, three replicas each, in one process or as six
-processes of `psdb-server`; etcd is three processes. All have default timers and files on a real disk.
-The figures are processor time, user and system, while no client sends a request.
-";
 
 const SHARDS: u32 = 16;
 /// How long the clusters may still be busy after their start: shards change their leaders one by
@@ -38,18 +29,16 @@ async fn main() {
 
     let program = psdb_server();
     let etcd = Etcd::version();
-    let load_before = load();
 
     let mut report = Report::default();
     unless_stopped(measure(&mut report, time, &program, etcd.is_some())).await;
+    if let Some(version) = etcd {
+        report.rival(version);
+    }
     report.print_goals();
 
     if !has("--quick") {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/idle.md");
-        let mut machine = machine(&load_before);
-        machine.push(("etcd".to_owned(), etcd.unwrap_or_else(|| "not installed".to_owned())));
-        machine.push(("watched for".to_owned(), format!("{} s", time.as_secs())));
-        report.write(&page, HEAD, &machine);
+        report.write_section("operation.md", "idle", "");
     }
 
     let (met, all) = report.met();

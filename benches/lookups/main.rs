@@ -1,17 +1,16 @@
 //! Measures lookups with a new value in every call: a cluster of processes beside a replica set of
-//! MongoDB. `docs/benchmarks/everyday.md` has the method and the options.
+//! MongoDB. `docs/benchmarks/cluster.md` has the method.
 //!
 //! The engines are `psdb`, `grpc` and `mongodb`. `mongod` has to be installed. The last line is
 //! `goals met: N of M`. Only full runs write their section of the page.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use psdb_benches::lookups::{Caller, MOST_CLIENTS, Operation, Row};
 use psdb_benches::{
-    Measured, Mongo, Options, People, Rate, Report, Round, Servers, load, machine, psdb_server,
-    rate_of_rounds, unless_stopped, with_commas,
+    Measured, Mongo, Options, People, Rate, Report, Round, Servers, psdb_server, rate_of_rounds,
+    unless_stopped, with_commas,
 };
 
 const JSON_BYTES: usize = 1_024;
@@ -83,10 +82,9 @@ async fn main() {
 
     let mut report = Report::default();
     if options.has_engine(Kind::Mongo.name()) {
-        report.figure("rival", Mongo::version().expect("mongod is on the PATH"));
+        report.rival(Mongo::version().expect("mongod is on the PATH"));
     }
 
-    let load_before = load();
     let measured = unless_stopped(measure(&options, people)).await;
 
     let table = table(&measured, &mut report);
@@ -94,9 +92,8 @@ async fn main() {
     report.print_goals();
 
     if options.is_full() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/everyday.md");
-        let heading = format!("Three replicas, {} documents", with_commas(people.stored));
-        report.write_section(&page, &heading, &table, &machine(&load_before));
+        let name = format!("lookups, {}", with_commas(people.stored));
+        report.write_section("cluster.md", &name, &table);
     }
 
     let (met, all) = report.met();

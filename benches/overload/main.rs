@@ -1,5 +1,5 @@
 //! Measures how much work a cluster still does when 64 times as many clients write as it serves
-//! best.
+//! best. `docs/benchmarks/operation.md` has the method.
 //!
 //! The cluster is in this process, on real files, and so are its clients. All of them share the
 //! processor, as refusals and useful work do on a server. First the benchmark finds the smallest
@@ -13,27 +13,11 @@
 mod clients;
 mod target;
 
-use std::path::Path;
 use std::time::Duration;
 
 use clients::{Served, serve};
-use psdb_benches::{Report, load, machine, scratch};
+use psdb_benches::{Report, scratch};
 use target::Target;
-
-const HEAD: &str = "# Overload
-
-`cargo bench --manifest-path benches/Cargo.toml --bench overload` writes this page, down to the last
-heading.
-
-Three masters and three workers run in the process of the clients, on real files, with default limits.
-Each client has its own session, and inserts small documents without a pause. A write has *failed* if
-it ends with an error, after up to 5 seconds of retries.
-
-Phase 1 runs each number of clients once, to find the peak. In phase 2, the smallest number that
-reached 90 % of the peak takes turns with 64 times as many clients. Its figures are medians of five
-rounds, on the database that phase 1 has filled. *Elections* are the new terms of all groups in all
-rounds; a leader that the masters move counts too.
-";
 
 /// The numbers of clients that are tried, in ascending order.
 const CLIENTS: [usize; 5] = [16, 64, 128, 256, 512];
@@ -49,7 +33,6 @@ async fn main() {
     let (rounds, time) = if has("--quick") { (1, 2) } else { (5, 8) };
     let time = Duration::from_secs(time);
 
-    let load_before = load();
     let directory = scratch();
     let cluster = if has("--processes") {
         Target::processes().await
@@ -100,8 +83,7 @@ async fn main() {
 
     cluster.close().await;
     if !has("--quick") && !has("--processes") {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/overload.md");
-        report.write(&page, HEAD, &machine(&load_before));
+        report.write_section("operation.md", "overload", "");
     }
 
     let (met, all) = report.met();

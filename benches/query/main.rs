@@ -13,7 +13,8 @@
 //!
 //! `--quick` takes less than two minutes and is less exact. `--check` exits with 1 when a goal is
 //! missed. `--alone PART` asks only the questions with indexes whose names contain `PART`, and
-//! takes some seconds. The last line is `goals met: N of M`. Only full runs write the page.
+//! takes some seconds. The last line is `goals met: N of M`. Only full runs write their section of
+//! `docs/benchmarks/embedded.md`.
 
 mod documents;
 mod embedded;
@@ -21,30 +22,12 @@ mod indexed;
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
-use std::path::Path;
 
 use documents::Table;
 use embedded::Embedded;
-use psdb_benches::{Rate, Report, load, machine, median_rate, rate, rate_of_many};
+use psdb_benches::{Rate, Report, median_rate, rate, rate_of_many};
 use psdb_core::query::{Aggregate, Grouping, Meter, Program, count, group};
 use rusqlite::Connection;
-
-const HEAD: &str = "# Queries beside SQLite
-
-`cargo bench --manifest-path benches/Cargo.toml --bench query` writes this page, down to the last
-heading.
-
-Documents have about 1 KB. The engines take turns, and each figure is the median of the rounds.
-
-| engine | what runs |
-|---|---|
-| psdb | an embedded database in a directory, through its client. A scan uses all cores |
-| psdb, one thread | the query engine alone, on documents in memory. For indexes and inserts: one shard on pages in memory |
-| sqlite | one thread, on a table in memory with binary JSON or JSON text. Indexes are on `json_extract` of the field |
-
-Figures are documents scanned or written per second. Rows that begin with `index` are queries per
-second, unless they say *documents*. In brackets are the CPU-µs for one document or query.
-";
 
 const EQUALITY: &str = "count: d[\"role\"] == \"Dev\"";
 const RANGE: &str = "count: d[\"age\"] > 30 and d[\"score\"] < 0.5";
@@ -88,7 +71,6 @@ fn main() {
 
     let (size, rounds) = if has("--quick") { (20_000, 3) } else { (100_000, 7) };
 
-    let load_before = load();
     let texts = documents::texts(size);
     let table = Table::new(&texts);
     let embedded = Embedded::new(&texts);
@@ -96,6 +78,8 @@ fn main() {
     let binary = sqlite(&texts, "jsonb(?2)");
 
     let mut report = Report::default();
+    report.rival(format!("SQLite {}", rusqlite::version()));
+    report.figure("documents", format!("{size}, {} bytes of JSON each", texts[0].len()));
 
     for question in &COUNTS {
         let program = Program::compile(question.lambda).expect("a lambda");
@@ -123,12 +107,7 @@ fn main() {
 
     report.print_goals();
     if !has("--quick") {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/query.md");
-        let mut machine = machine(&load_before);
-        machine
-            .push(("documents".into(), format!("{size}, {} bytes of JSON each", texts[0].len())));
-        machine.push(("sqlite".into(), rusqlite::version().to_owned()));
-        report.write(&page, HEAD, &machine);
+        report.write_section("embedded.md", "query", "");
     }
 
     let (met, all) = report.met();

@@ -36,7 +36,7 @@ impl Etcd {
     /// The version that is installed, if one is.
     pub fn version() -> Option<String> {
         let output = Command::new("etcd").arg("--version").output().ok()?;
-        Some(String::from_utf8_lossy(&output.stdout).lines().next()?.to_owned())
+        Some(String::from_utf8_lossy(&output.stdout).lines().next()?.replace(" Version:", ""))
     }
 
     /// Starts a new cluster.

@@ -25,7 +25,6 @@ mod until;
 pub use clients::{Measured, Round, in_tasks, in_threads};
 pub use cpu::cpu_time;
 pub use etcd::Etcd;
-pub use machine::{load, machine};
 #[cfg(feature = "mongodb")]
 pub use mongo::Mongo;
 pub use options::Options;
@@ -33,7 +32,7 @@ pub use people::{People, Person, TEAM_SIZE};
 #[cfg(feature = "postgres")]
 pub use postgres::Postgres;
 pub use rate::{Rate, median_rate, rate, rate_of_many, rate_of_rounds};
-pub use report::{Report, with_commas};
+pub use report::{Report, benchmark_page, with_commas};
 pub use scratch::scratch;
 pub use servers::{Servers, psdb_server};
 pub use stopped::unless_stopped;

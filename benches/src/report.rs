@@ -1,12 +1,17 @@
-//! The report of a run. Its figures go to the terminal and to a page in `docs/benchmarks`. Its
-//! goals go to the terminal only.
+//! The report of a run. Its figures go to the terminal and to a section of a page in
+//! `docs/benchmarks`. Its goals go to the terminal only.
+//!
+//! A section is the text between the lines `<!-- figures: NAME -->` and `<!-- end -->`. The rest of
+//! a page is written by hand. `scripts/figures.py` does the same for the scripts.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use crate::machine::machine;
 use crate::rate::Rate;
+
+const SECTION_END: &str = "<!-- end -->";
 
 /// All figures of a run.
 #[derive(Default)]
@@ -17,6 +22,8 @@ pub struct Report {
     figures: Vec<(String, String)>,
     /// Figures divided by other figures, each with its name.
     ratios: Vec<(String, f64)>,
+    /// The products that PSDB is compared with, each with its version.
+    rivals: Vec<String>,
     goals: Vec<(String, bool)>,
 }
 
@@ -35,6 +42,12 @@ impl Report {
         let value = value.into();
         println!("{name}: {value}");
         self.figures.push((name, value));
+    }
+
+    /// Records the name and the version of a rival.
+    pub fn rival(&mut self, version: String) {
+        println!("rival: {version}");
+        self.rivals.push(version);
     }
 
     /// Records a ratio for the page.
@@ -82,83 +95,63 @@ impl Report {
         }
     }
 
-    /// Writes the page. The text below the old page's line `## What the figures say` is kept.
-    pub fn write(&self, path: &Path, head: &str, machine: &[(String, String)]) {
-        let marker = "## What the figures say\n";
-        let old = fs::read_to_string(path).unwrap_or_default();
-        let kept = old.split_once(marker).map_or("\n", |(_, kept)| kept);
-        let page = format!("{}{marker}{kept}", self.page(head, machine));
-        fs::create_dir_all(path.parent().expect("the page has a folder")).expect("a folder");
-        fs::write(path, page).expect("the page is written");
-    }
-
-    /// Replaces the text below `## {heading}` in a page that several runs share. The page stays as
-    /// it is if it does not have this heading.
-    pub fn write_section(
-        &self,
-        path: &Path,
-        heading: &str,
-        table: &str,
-        machine: &[(String, String)],
-    ) {
-        let marker = format!("\n## {heading}\n");
-        let old = fs::read_to_string(path).unwrap_or_default();
-        let Some((before, rest)) = old.split_once(&marker) else {
-            println!("{} has no heading '{heading}', and is not written", path.display());
+    /// Replaces the section `name` of a page with `tables`, the recorded figures and the machine.
+    /// The page stays as it is if it does not have this section.
+    pub fn write_section(&self, page: &str, name: &str, tables: &str) {
+        let path = benchmark_page(page);
+        let old = fs::read_to_string(&path).expect("the page exists");
+        let begin = format!("<!-- figures: {name} -->");
+        let Some((before, rest)) = old.split_once(&begin) else {
+            println!("{page} has no line '{begin}', and is not written");
             return;
         };
+        let section = rest.split_once(SECTION_END).filter(|(old, _)| !old.contains("<!--"));
+        let (_, after) = section.expect("the section has its own end");
 
-        let after = rest.find("\n## ").map_or("", |end| &rest[end..]);
-        let section = self.page(table, machine);
-        let page = format!("{before}{marker}\n{}\n{after}", section.trim_end());
-        fs::write(path, page).expect("the page is written");
+        let text = self.section(tables);
+        let new = format!("{before}{begin}\n\n{text}\n\n{SECTION_END}{after}");
+        fs::write(path, new).expect("the page is written");
     }
 
-    fn page(&self, head: &str, machine: &[(String, String)]) -> String {
-        let mut page = format!("{head}\n");
-        for (name, value) in machine {
-            writeln!(page, "- {name}: {value}").expect("a string");
+    fn section(&self, tables: &str) -> String {
+        let figures = self.figures.iter().map(|(name, value)| format!("- {name}: {value}\n"));
+        let ratios = self.ratios.iter().map(|(name, ratio)| format!("- {name}: {ratio:.2}\n"));
+        let list: String = figures.chain(ratios).collect();
+
+        let mut origin = format!("Machine: {}.", machine());
+        if !self.rivals.is_empty() {
+            origin += &format!(" Beside {}.", self.rivals.join(", "));
         }
 
-        let engines: Vec<&str> = self
-            .rates
-            .first()
-            .map(|(_, rates)| rates.keys().copied().collect())
-            .unwrap_or_default();
+        let rates = self.table_of_rates();
+        let parts = [tables, &rates, &list, &origin].map(str::trim_end);
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n")
+    }
 
-        if !engines.is_empty() {
-            writeln!(page, "\n| | {} |", engines.join(" | ")).expect("a string");
-            writeln!(page, "|---|{}", "---:|".repeat(engines.len())).expect("a string");
-        }
+    /// The engines are those of the first question.
+    fn table_of_rates(&self) -> String {
+        let Some((_, first)) = self.rates.first() else { return String::new() };
+        let engines: Vec<&str> = first.keys().copied().collect();
 
+        let mut lines = vec![
+            format!("| | {} |", engines.join(" | ")),
+            format!("|---|{}", "---:|".repeat(engines.len())),
+        ];
         for (question, rates) in &self.rates {
-            let cells: Vec<String> = engines
-                .iter()
-                .map(|engine| match rates.get(engine) {
-                    Some(rate) => format!("{:.0} ({:.1})", rate.per_second, rate.cpu_micros),
-                    None => String::new(),
-                })
-                .collect();
-            writeln!(page, "| {question} | {} |", cells.join(" | ")).expect("a string");
+            let cell = |engine| match rates.get(engine) {
+                Some(rate) => format!("{:.0} ({:.1})", rate.per_second, rate.cpu_micros),
+                None => String::new(),
+            };
+            let cells: Vec<String> = engines.iter().map(cell).collect();
+            lines.push(format!("| {question} | {} |", cells.join(" | ")));
         }
-
-        if !self.figures.is_empty() {
-            page.push('\n');
-        }
-        for (name, value) in &self.figures {
-            writeln!(page, "- {name}: {value}").expect("a string");
-        }
-
-        if !self.ratios.is_empty() {
-            page.push_str("\n## Ratios\n\n");
-        }
-        for (name, ratio) in &self.ratios {
-            writeln!(page, "- {name}: {ratio:.2}").expect("a string");
-        }
-
-        page.push('\n');
-        page
+        lines.join("\n")
     }
+}
+
+/// The path of a file in `docs/benchmarks`.
+pub fn benchmark_page(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks").join(name)
 }
 
 /// Writes a number as the manual does: `100,000`.

@@ -1,8 +1,8 @@
 //! Measures storage beside redb, LMDB, fjall, sled and SQLite, which take turns in one run.
 //!
 //! `--quick` takes less than two minutes and is not exact. `--check` exits with 1 when a goal is
-//! missed. The last line is `goals met: N of M`. Only full runs write the page
-//! `docs/benchmarks/storage.md`. `--alone QUESTION` (`put`, `puts`, `batches`, `load`, `reads`,
+//! missed. The last line is `goals met: N of M`. Only full runs write their section of
+//! `docs/benchmarks/embedded.md`. `--alone QUESTION` (`put`, `puts`, `batches`, `load`, `reads`,
 //! `reads4`, `scans`) asks only one question, of PSDB and redb. Use it with a profiler or while you
 //! change the code.
 
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use engine::{Engine, Maker, key, value};
 use measure::median;
-use psdb_benches::{Rate, Report, load, machine, median_rate, rate, scratch};
+use psdb_benches::{Rate, Report, median_rate, rate, scratch};
 
 const MAKERS: [Maker; 6] = [
     Maker { name: "psdb", open: |dir| Box::new(psdb::Psdb::open(dir, psdb::CACHE_BYTES).0) },
@@ -38,17 +38,6 @@ struct Plan {
 
 const FULL: Plan = Plan { rounds: 5, time: Duration::from_secs(4), entries: 1_000_000 };
 const QUICK: Plan = Plan { rounds: 1, time: Duration::from_millis(600), entries: 50_000 };
-
-const HEAD: &str = "# Storage beside other key-value stores
-
-`cargo bench --manifest-path benches/Cargo.toml --bench storage` writes this page, down to the last
-heading.
-
-`psdb` is the write-ahead log and the store, without Raft and without documents. Keys have 24 bytes,
-and values 150. The engines take turns, and each figure of the table is the median of the rounds:
-operations per second, and in brackets CPU-µs per operation of the whole process. Ratios are those of
-`psdb`.
-";
 
 const ONE: &str = "1 thread, each put durable";
 const MANY: &str = "64 threads, each put durable";
@@ -75,7 +64,6 @@ fn main() {
     }
 
     let dir = scratch();
-    let load_before = load();
 
     let mut report = Report::default();
     durable(&plan, dir.path(), &mut report);
@@ -88,12 +76,7 @@ fn main() {
     report.print_goals();
 
     if !has("--quick") {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/storage.md");
-        let mut machine = machine(&load_before);
-        let rounds =
-            format!("{} of {} s, {} entries", plan.rounds, plan.time.as_secs(), plan.entries);
-        machine.push(("rounds".to_owned(), rounds));
-        report.write(&page, HEAD, &machine);
+        report.write_section("embedded.md", "storage", "");
     }
 
     let (met, all) = report.met();

@@ -1,9 +1,9 @@
 //! Measures durable transfers between two accounts, each in a transaction: an embedded database
 //! beside SQLite, and a cluster of processes beside MongoDB and PostgreSQL.
-//! `docs/benchmarks/transfers.md` has the method and the options.
+//! `docs/benchmarks/embedded.md` and `docs/benchmarks/cluster.md` have the method.
 //!
 //! The engines are `psdb`, `sqlite`, `mongodb` and `postgres`. The last two have to be installed.
-//! The last line is `goals met: N of M`. Only full runs write their section of the page.
+//! The last line is `goals met: N of M`. Only full runs write their sections of the pages.
 
 mod engine;
 mod in_mongo;
@@ -14,13 +14,11 @@ mod ledger;
 mod rows;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Instant;
 
 use engine::Engine;
 use psdb_benches::{
-    Measured, Mongo, Options, Postgres, Rate, Report, load, machine, rate_of_rounds,
-    unless_stopped, with_commas,
+    Measured, Mongo, Options, Postgres, Rate, Report, rate_of_rounds, unless_stopped, with_commas,
 };
 use rows::{Kind, Part, Row};
 
@@ -36,37 +34,43 @@ async fn main() {
     let names: Vec<String> = Row::all().into_iter().map(Row::name).collect();
     let options = Options::from_arguments(&names, &Kind::ALL.map(Kind::name));
 
+    let parts = [Part::Embedded, Part::Servers];
+    let mut reports = parts.map(|part| report_with_rivals(&options, part));
+    let measured = unless_stopped(async {
+        [measure(&options, Part::Embedded).await, measure(&options, Part::Servers).await]
+    })
+    .await;
+
+    for ((part, report), measured) in parts.into_iter().zip(&mut reports).zip(measured) {
+        if measured.is_empty() {
+            continue;
+        }
+        let table = table(&measured, report);
+        println!("\n{table}");
+        report.print_goals();
+
+        if options.is_full() {
+            let name = format!("transfers, {}", with_commas(options.documents));
+            report.write_section(part.page(), &name, &table);
+        }
+    }
+
+    let [embedded, servers] = reports.map(|report| report.met());
+    println!("goals met: {} of {}", embedded.0 + servers.0, embedded.1 + servers.1);
+}
+
+/// Fails before anything is measured if a rival is not installed.
+fn report_with_rivals(options: &Options, part: Part) -> Report {
     let mut report = Report::default();
-    for kind in [Part::Embedded, Part::Servers].into_iter().flat_map(|part| kinds(&options, part)) {
-        let version = match kind {
+    for kind in kinds(options, part) {
+        report.rival(match kind {
             Kind::Psdb => continue,
             Kind::Sqlite => format!("SQLite {}", rusqlite::version()),
             Kind::Mongo => Mongo::version().expect("mongod is on the PATH"),
             Kind::Postgres => Postgres::version().expect("postgres is on the PATH"),
-        };
-        report.figure("rival", version);
+        });
     }
-
-    let load_before = load();
-    let measured = unless_stopped(async {
-        let mut measured = measure(&options, Part::Embedded).await;
-        measured.extend(measure(&options, Part::Servers).await);
-        measured
-    })
-    .await;
-
-    let table = table(&measured, &mut report);
-    println!("\n{table}");
-    report.print_goals();
-
-    if options.is_full() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/transfers.md");
-        let heading = format!("{} accounts", with_commas(options.documents));
-        report.write_section(&page, &heading, &table, &machine(&load_before));
-    }
-
-    let (met, all) = report.met();
-    println!("goals met: {met} of {all}");
+    report
 }
 
 /// The rows of a part that the options choose.

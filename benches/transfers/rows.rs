@@ -52,6 +52,14 @@ impl Part {
         }
     }
 
+    /// The page that has its figures.
+    pub fn page(self) -> &'static str {
+        match self {
+            Part::Embedded => "embedded.md",
+            Part::Servers => "cluster.md",
+        }
+    }
+
     pub fn round_time(self) -> Duration {
         match self {
             Part::Embedded => Duration::from_millis(1_250),
