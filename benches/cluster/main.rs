@@ -17,11 +17,13 @@ use std::time::Duration;
 
 use engines::{Engine, Kind};
 use load::Operation::{self, Get, Insert, Update};
-use psdb_benches::{Etcd, Measured, Report, benchmark_page, psdb_server, unless_stopped};
+use psdb_benches::{
+    Etcd, Measured, Report, benchmark_page, psdb_server, unless_stopped, written_bytes_each,
+};
 
 const COLUMNS: &str = "\
-| operation | clients | engine | per second | p50 µs | p99 µs | CPU-µs, servers | CPU-µs, clients |
-|---|---:|---|---:|---:|---:|---:|---:|";
+| operation | clients | engine | per second | p50 µs | p99 µs | p99.9 µs | CPU-µs, servers | CPU-µs, clients | bytes written |
+|---|---:|---|---:|---:|---:|---:|---:|---:|---:|";
 
 const CLUSTERS: [Kind; 3] = [Kind::Psdb, Kind::Gateway, Kind::Etcd];
 const LIBRARIES: [Kind; 2] = [Kind::Embedded, Kind::Sqlite];
@@ -58,12 +60,18 @@ impl Row {
     }
 
     fn line(&self) -> String {
-        let Measured { per_second, p50, p99, servers_micros, clients_micros } = self.median();
-        let [p50, p99] = [p50, p99].map(|time| time.as_secs_f64() * 1e6);
+        let Measured { per_second, p50, p99, p999, servers_micros, clients_micros, .. } =
+            self.median();
+        let times = [p50, p99, p999].map(|time| format!("{:.0}", time.as_secs_f64() * 1e6));
+        let times = times.join(" | ");
+
         let servers = CLUSTERS.contains(&self.kind).then(|| format!("{servers_micros:.1}"));
-        let servers = servers.unwrap_or_default();
-        let name = self.name();
-        format!("{name} {per_second:.0} | {p50:.0} | {p99:.0} | {servers} | {clients_micros:.1} |")
+        let cpu = format!("{} | {clients_micros:.1}", servers.unwrap_or_default());
+        let writes = self.operation != Get && self.kind != Kind::Echo;
+        let written = writes.then(|| written_bytes_each(&self.rounds).to_string());
+        let written = written.unwrap_or_default();
+
+        format!("{} {per_second:.0} | {times} | {cpu} | {written} |", self.name())
     }
 }
 

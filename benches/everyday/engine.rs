@@ -27,6 +27,13 @@ impl Kind {
             Kind::Sqlite => "sqlite",
         }
     }
+
+    pub fn title(self) -> &'static str {
+        match self {
+            Kind::Psdb => "PSDB",
+            Kind::Sqlite => "SQLite",
+        }
+    }
 }
 
 /// An engine that has all documents.

@@ -10,16 +10,21 @@ mod rows;
 mod sqlite;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use engine::{Engine, Kind};
 use psdb_benches::{
-    Options, People, Rate, Report, cpu_time, rate_of_rounds, unless_stopped, with_commas,
+    Measured, Options, People, Rate, Report, Round, cpu_time, rate_of_rounds, unless_stopped,
+    with_commas, written_bytes_each,
 };
 use rows::{Goal, Row};
 
 const JSON_BYTES: usize = 330;
 const ROUND_TIME: Duration = Duration::from_millis(400);
+/// PSDB takes a checkpoint after this many entries of its log, at the latest.
+const WRITES_PER_CHECKPOINT: u64 = 10_000;
+const MOST_CHECKPOINTS: usize = 3;
 
 const DISK: &str = "bytes on disk after a clean close";
 /// The most bytes on disk that PSDB aims at, as a multiple of those of SQLite.
@@ -28,11 +33,15 @@ const DISK_GOAL: f64 = 1.5;
 const COLUMNS: &str = "\
 | one caller | PSDB | CPU-µs | SQLite | CPU-µs | PSDB ÷ SQLite |
 |---|---:|---:|---:|---:|---:|";
+const WRITE_COLUMNS: &str = "\
+| one writer | engine | p50 µs | p99 µs | p99.9 µs | bytes written |
+|---|---|---:|---:|---:|---:|";
 
 /// What a run has measured.
 #[derive(Default)]
 struct Figures {
     rates: BTreeMap<Row, BTreeMap<Kind, Rate>>,
+    long_runs: BTreeMap<(Row, Kind), Measured>,
     disk_bytes: BTreeMap<Kind, u64>,
 }
 
@@ -45,7 +54,7 @@ async fn main() {
     let figures = unless_stopped(measure(&options, people)).await;
 
     let mut report = Report::default();
-    let table = table(&figures, &mut report);
+    let table = table(&figures, &mut report) + &table_of_writes(&figures);
     println!("\n{table}");
     report.rival(format!("SQLite {}", rusqlite::version()));
     report.print_goals();
@@ -73,12 +82,26 @@ async fn measure(options: &Options, people: People) -> Figures {
         engines.push(engine);
     }
 
+    let mut durable_rows = Vec::new();
     for row in Row::ALL.into_iter().filter(|row| options.has_row(row.name())) {
         for engine in engines.iter_mut().filter(|engine| !row.opens() && !engine.is_open()) {
             engine.open().await;
         }
         compare_answers(&engines, row, people).await;
-        figures.rates.insert(row, take_turns(&engines, row, people, options).await);
+        let (rates, next_call) = take_turns(&engines, row, people, options).await;
+        figures.rates.insert(row, rates);
+        if row.is_durable() {
+            durable_rows.push((row, next_call));
+        }
+    }
+
+    // The bytes are those of the process. PSDB comes last, because it also writes between calls.
+    let count = WRITES_PER_CHECKPOINT * options.rounds().min(MOST_CHECKPOINTS) as u64;
+    for engine in engines.iter().rev() {
+        for &(row, first) in &durable_rows {
+            let measured = long_run(engine, row, people, first..first + count).await;
+            figures.long_runs.insert((row, engine.kind), measured);
+        }
     }
 
     for engine in engines {
@@ -103,13 +126,14 @@ async fn compare_answers(engines: &[Engine], row: Row, people: People) {
     }
 }
 
-/// Times a row. The first round of each engine warms its caches, and is not counted.
+/// Times a row. The first round of each engine warms its caches, and is not counted. Returns the
+/// rates, and the first number of a call that no engine has made.
 async fn take_turns(
     engines: &[Engine],
     row: Row,
     people: People,
     options: &Options,
-) -> BTreeMap<Kind, Rate> {
+) -> (BTreeMap<Kind, Rate>, u64) {
     let time = options.round_time(ROUND_TIME);
     let mut calls = vec![row.compared_calls(); engines.len()];
     let mut rounds = vec![Vec::new(); engines.len()];
@@ -127,7 +151,7 @@ async fn take_turns(
         eprintln!("{}: {}: {} calls", engine.kind.name(), row.name(), calls[n]);
         rates.insert(engine.kind, rate_of_rounds(&rounds[n][1..]));
     }
-    rates
+    (rates, calls.into_iter().max().unwrap_or_default())
 }
 
 /// Makes one call after the other for `time`. `calls` counts those of all rounds.
@@ -144,6 +168,24 @@ async fn round(engine: &Engine, row: Row, people: People, calls: &mut u64, time:
     }
 
     Rate::of(*calls - first, begun.elapsed(), cpu_time() - cpu)
+}
+
+/// Times each of these calls. The rounds of a rate are too short to have their share of
+/// checkpoints, which cause many of the bytes and of the slowest calls.
+async fn long_run(engine: &Engine, row: Row, people: People, numbers: Range<u64>) -> Measured {
+    let round = Round::begin(Duration::ZERO);
+    let mut latencies = Vec::new();
+    for number in numbers {
+        let call = row.call(people, number);
+        let begun = Instant::now();
+        engine.ask(&call).await;
+        latencies.push(begun.elapsed());
+    }
+    let measured = round.end(Duration::ZERO, latencies);
+
+    // As between rounds, this lets a signal be noticed.
+    tokio::task::yield_now().await;
+    measured
 }
 
 /// Returns the table as Markdown, and records the goals in `report`.
@@ -181,6 +223,17 @@ fn table(figures: &Figures, report: &mut Report) -> String {
         }
     }
     lines.join("\n") + "\n"
+}
+
+/// Returns the table of the long runs after an empty line, or nothing if there were none.
+fn table_of_writes(figures: &Figures) -> String {
+    let line = |(&(row, kind), run): (&(Row, Kind), &Measured)| {
+        let times = [run.p50, run.p99, run.p999].map(|time| with_commas(time.as_micros() as u64));
+        let bytes = with_commas(written_bytes_each(&[*run]));
+        format!("| {} | {} | {} | {bytes} |\n", row.name(), kind.title(), times.join(" | "))
+    };
+    let lines: String = figures.long_runs.iter().map(line).collect();
+    if lines.is_empty() { lines } else { format!("\n{WRITE_COLUMNS}\n{lines}") }
 }
 
 /// The figure of PSDB divided by that of SQLite, if both were measured.

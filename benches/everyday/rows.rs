@@ -105,6 +105,11 @@ impl Row {
         matches!(self, Row::Open | Row::InMemory)
     }
 
+    /// Whether each call writes to the disk.
+    pub fn is_durable(self) -> bool {
+        matches!(self, Row::CountUp | Row::Insert)
+    }
+
     /// How many calls are compared between the engines before the row is timed.
     pub fn compared_calls(self) -> u64 {
         if self.opens() || self == Row::Scan { 2 } else { 50 }

@@ -19,10 +19,12 @@ const ROWS: [Row; 7] = [
     Row { load: Load::Backlog, readers: 100, clients: 100, writes: 1_000 },
 ];
 const MAX_ROUNDS: usize = 3;
+/// This percentile has no goal, because one or two events of a quiet reader decide it.
+const RAREST: &str = "p99.9";
 
 const DELAY_COLUMNS: &str = "\
-| delay, ms | engine | from acknowledgement, median | p99 | from start of write, median | p99 | CPU-µs |
-|---|---|---:|---:|---:|---:|---:|";
+| delay, ms | engine | from acknowledgement, median | p99 | p99.9 | from start of write, median | p99 | p99.9 | CPU-µs |
+|---|---|---:|---:|---:|---:|---:|---:|---:|";
 const RATE_COLUMNS: &str = "\
 | events | engine | per second | range of rounds | CPU-µs |
 |---|---|---:|---:|---:|";
@@ -121,10 +123,10 @@ fn name(row: Row) -> String {
 
 fn percentiles(from: &str, mut millis: Vec<f64>) -> Vec<(String, f64)> {
     millis.sort_unstable_by(f64::total_cmp);
-    let at = |percent: usize| {
-        Some((format!("p{percent} from {from}"), *millis.get(millis.len() * percent / 100)?))
+    let at = |(name, thousandths): (&str, usize)| {
+        Some((format!("{name} from {from}"), *millis.get(millis.len() * thousandths / 1_000)?))
     };
-    [50, 99].into_iter().filter_map(at).collect()
+    [("p50", 500), ("p99", 990), (RAREST, 999)].into_iter().filter_map(at).collect()
 }
 
 /// Delays are compared by their difference, because they can be negative.
@@ -134,7 +136,10 @@ fn record_goals(row: Row, all: &[Figures], report: &mut Report) {
             let pair =
                 format!("{}: {} beside {}", name(row), ours.kind.title(), rival.kind.title());
             if row.load == Load::Quiet {
-                for ((what, millis), (_, theirs)) in ours.delays.iter().zip(&rival.delays) {
+                let both = ours.delays.iter().zip(&rival.delays);
+                for ((what, millis), (_, theirs)) in
+                    both.filter(|(it, _)| !it.0.starts_with(RAREST))
+                {
                     report.at_most(&format!("{pair}: {what}, ms more"), millis - theirs, 0.0);
                 }
             } else {

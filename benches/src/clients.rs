@@ -3,17 +3,23 @@
 use std::time::{Duration, Instant};
 
 use crate::cpu::cpu_time;
+use crate::written::written_bytes;
 
 /// The result of one round.
 #[derive(Clone, Copy, Debug)]
 pub struct Measured {
+    pub operations: u64,
     pub per_second: f64,
     pub p50: Duration,
     pub p99: Duration,
+    /// The 99.9th percentile.
+    pub p999: Duration,
     /// The processor time of one operation in all servers together.
     pub servers_micros: f64,
     /// The processor time of one operation in this process.
     pub clients_micros: f64,
+    /// What all operations together wrote to the disk. A [`Round`] counts only this process.
+    pub written_bytes: u64,
 }
 
 /// A round that has begun.
@@ -21,29 +27,45 @@ pub struct Round {
     begun: Instant,
     servers: Duration,
     clients: Duration,
+    written_bytes: u64,
 }
 
 impl Round {
     /// `servers` is the processor time that they have used so far.
     pub fn begin(servers: Duration) -> Round {
-        Round { begun: Instant::now(), servers, clients: cpu_time() }
+        Round {
+            begun: Instant::now(),
+            servers,
+            clients: cpu_time(),
+            written_bytes: written_bytes(),
+        }
     }
 
     pub fn end(self, servers: Duration, mut latencies: Vec<Duration>) -> Measured {
         let took = self.begun.elapsed();
         let clients = cpu_time() - self.clients;
+        let written_bytes = written_bytes() - self.written_bytes;
 
         latencies.sort_unstable();
         let count = latencies.len();
         let each = |time: Duration| time.as_secs_f64() * 1e6 / count as f64;
         Measured {
+            operations: count as u64,
             per_second: count as f64 / took.as_secs_f64(),
             p50: latencies[count / 2],
             p99: latencies[count * 99 / 100],
+            p999: latencies[count * 999 / 1_000],
             servers_micros: each(servers - self.servers),
             clients_micros: each(clients),
+            written_bytes,
         }
     }
+}
+
+/// The mean bytes written for one operation. A median would hide the rounds with a checkpoint.
+pub fn written_bytes_each(rounds: &[Measured]) -> u64 {
+    let bytes: u64 = rounds.iter().map(|round| round.written_bytes).sum();
+    bytes / rounds.iter().map(|round| round.operations).sum::<u64>()
 }
 
 /// Lets tasks repeat an operation, and returns how long each took. Each call has its own number.

@@ -21,8 +21,9 @@ mod scratch;
 mod servers;
 mod stopped;
 mod until;
+mod written;
 
-pub use clients::{Measured, Round, in_tasks, in_threads};
+pub use clients::{Measured, Round, in_tasks, in_threads, written_bytes_each};
 pub use cpu::cpu_time;
 pub use etcd::Etcd;
 #[cfg(feature = "mongodb")]

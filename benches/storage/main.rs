@@ -266,20 +266,22 @@ fn checkpoints(plan: &Plan, dir: &Path, report: &mut Report) {
         with.extend(measure::put_latencies(&psdb, || psdb.is_writing(), round + 500));
     }
 
-    let p99 = |latencies: &mut Vec<Duration>| {
-        latencies.sort_unstable();
-        let at = latencies.len() * 99 / 100;
-        latencies
-            .get(at.min(latencies.len().saturating_sub(1)))
-            .map_or(f64::NAN, Duration::as_secs_f64)
+    with.sort_unstable();
+    without.sort_unstable();
+    let micros = |thousandths: usize| {
+        [&with, &without].map(|latencies| {
+            let latency = latencies.get(latencies.len() * thousandths / 1_000);
+            latency.map_or(f64::NAN, Duration::as_secs_f64) * 1e6
+        })
     };
 
-    let with = p99(&mut with) * 1e6;
-    let without = p99(&mut without) * 1e6;
-    report.figure(
-        "p99 of durable puts during a checkpoint, and without one",
-        format!("{with:.0} µs, {without:.0} µs"),
-    );
+    for (name, [with, without]) in [("p99", micros(990)), ("p99.9", micros(999))] {
+        report.figure(
+            format!("{name} of durable puts during a checkpoint, and without one"),
+            format!("{with:.0} µs, {without:.0} µs"),
+        );
+    }
+    let [with, without] = micros(990);
     report.ratio_at_most("p99 during a checkpoint, times that without", with / without, 3.0);
 }
 

@@ -14,17 +14,21 @@ mod ledger;
 mod rows;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use engine::Engine;
 use psdb_benches::{
     Measured, Mongo, Options, Postgres, Rate, Report, rate_of_rounds, unless_stopped, with_commas,
+    written_bytes_each,
 };
 use rows::{Kind, Part, Row};
 
-const COLUMNS: &str = "\
-| transfers | engine | per second | CPU-µs, all processes | p99, ms | PSDB ÷ this engine |
-|---|---|---:|---:|---:|---:|";
+const EMBEDDED_COLUMNS: &str = "\
+| transfers | engine | per second | CPU-µs | p99, ms | p99.9, ms | bytes written | PSDB ÷ this engine |
+|---|---|---:|---:|---:|---:|---:|---:|";
+const SERVERS_COLUMNS: &str = "\
+| transfers | engine | per second | CPU-µs, all processes | p99, ms | p99.9, ms | PSDB ÷ this engine |
+|---|---|---:|---:|---:|---:|---:|";
 
 /// The rounds of each engine for one row.
 type Rounds = BTreeMap<Kind, Vec<Measured>>;
@@ -45,7 +49,7 @@ async fn main() {
         if measured.is_empty() {
             continue;
         }
-        let table = table(&measured, report);
+        let table = table(part, &measured, report);
         println!("\n{table}");
         report.print_goals();
 
@@ -125,8 +129,9 @@ async fn take_turns(engines: &[Engine], row: Row, options: &Options) -> Rounds {
 }
 
 /// Returns the table as Markdown, and records the goals in `report`.
-fn table(measured: &[(Row, Rounds)], report: &mut Report) -> String {
-    let mut lines = vec![COLUMNS.to_owned()];
+fn table(part: Part, measured: &[(Row, Rounds)], report: &mut Report) -> String {
+    let columns = if part == Part::Embedded { EMBEDDED_COLUMNS } else { SERVERS_COLUMNS };
+    let mut lines = vec![columns.to_owned()];
 
     for (row, rounds) in measured {
         let name = row.name();
@@ -137,12 +142,17 @@ fn table(measured: &[(Row, Rounds)], report: &mut Report) -> String {
             let ratio = ours.filter(|_| kind != Kind::Psdb).map(|ours| ours / per_second);
 
             let title = kind.title();
-            let rate = with_commas(per_second.round() as u64);
-            let p99 = median_p99_millis(rounds);
-            let times = ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default();
-            lines.push(format!(
-                "| {name} | {title} | {rate} | {cpu_micros:.1} | {p99:.1} | {times} |"
-            ));
+            let mut cells = vec![
+                with_commas(per_second.round() as u64),
+                format!("{cpu_micros:.1}"),
+                format!("{:.1}", median_millis(rounds, |round| round.p99)),
+                format!("{:.1}", median_millis(rounds, |round| round.p999)),
+            ];
+            if part == Part::Embedded {
+                cells.push(with_commas(written_bytes_each(rounds)));
+            }
+            cells.push(ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default());
+            lines.push(format!("| {name} | {title} | {} |", cells.join(" | ")));
 
             if let (Some(ratio), Some(goal)) = (ratio, row.goal(kind)) {
                 report.at_least(&format!("{name}: beside {title}"), ratio, goal);
@@ -161,8 +171,8 @@ fn rate(rounds: &[Measured]) -> Rate {
     rate_of_rounds(&rounds.iter().map(rate).collect::<Vec<_>>())
 }
 
-fn median_p99_millis(rounds: &[Measured]) -> f64 {
-    let mut all: Vec<_> = rounds.iter().map(|round| round.p99).collect();
+fn median_millis(rounds: &[Measured], percentile: fn(&Measured) -> Duration) -> f64 {
+    let mut all: Vec<_> = rounds.iter().map(percentile).collect();
     all.sort_unstable();
     all[all.len() / 2].as_secs_f64() * 1e3
 }
