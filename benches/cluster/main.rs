@@ -29,12 +29,14 @@ const CLUSTERS: [Kind; 3] = [Kind::Psdb, Kind::Gateway, Kind::Etcd];
 const LIBRARIES: [Kind; 2] = [Kind::Embedded, Kind::Sqlite];
 
 /// The least rate of PSDB, as a multiple of the rate of its rival.
-const GOALS: [(Operation, usize, Kind, Kind, f64); 8] = [
+const GOALS: [(Operation, usize, Kind, Kind, f64); 10] = [
     (Insert, 1, Kind::Psdb, Kind::Etcd, 1.5),
     (Insert, 64, Kind::Psdb, Kind::Etcd, 2.5),
     (Insert, 256, Kind::Psdb, Kind::Etcd, 3.0),
     (Update, 256, Kind::Psdb, Kind::Etcd, 4.0),
     (Get, 256, Kind::Psdb, Kind::Etcd, 10.0),
+    (Insert, 64, Kind::Gateway, Kind::Etcd, 1.5),
+    (Update, 64, Kind::Gateway, Kind::Etcd, 1.5),
     (Insert, 1, Kind::Embedded, Kind::Sqlite, 1.2),
     (Insert, 16, Kind::Embedded, Kind::Sqlite, 6.0),
     (Get, 1, Kind::Embedded, Kind::Sqlite, 1.5),
@@ -164,7 +166,7 @@ fn goals(rows: &[Row]) -> Report {
 }
 
 fn picture_of(rows: &[Row]) -> String {
-    let shown = GOALS.iter().filter(|goal| goal.3 == Kind::Etcd);
+    let shown = GOALS.iter().filter(|goal| goal.2 == Kind::Psdb);
     let groups = shown.map(|&(operation, clients, ..)| {
         let rate =
             |kind: Kind| Some((kind.name(), find(rows, operation, clients, kind)?.per_second));

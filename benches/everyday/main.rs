@@ -212,6 +212,9 @@ fn table(figures: &Figures, report: &mut Report) -> String {
             (Some(ratio), Some(Goal::TimeAtMost(goal))) => report.at_most(row.name(), ratio, goal),
             _ => {}
         }
+        if let Some((ratio, goal)) = ratio_of(rates, |rate| rate.cpu_micros).zip(row.cpu_goal()) {
+            report.at_most(&format!("{}: processor time", row.name()), ratio, goal);
+        }
     }
 
     if !figures.disk_bytes.is_empty() {

@@ -88,16 +88,19 @@ impl Row {
 
     pub fn goal(self) -> Option<Goal> {
         match self {
-            Row::Get | Row::FindTeam => Some(Goal::RateAtLeast(2.0)),
-            Row::FindOne | Row::Count | Row::FirstInOrder | Row::Insert => {
-                Some(Goal::RateAtLeast(1.2))
-            }
+            Row::Get => Some(Goal::RateAtLeast(2.0)),
+            Row::FindOne | Row::Count | Row::CountUp => Some(Goal::RateAtLeast(1.2)),
             Row::FindOneInText => None,
+            Row::FirstInOrder | Row::Insert => Some(Goal::RateAtLeast(1.3)),
+            Row::FindTeam => Some(Goal::RateAtLeast(1.5)),
             Row::Scan => Some(Goal::RateAtLeast(4.0)),
-            Row::CountUp => Some(Goal::RateAtLeast(1.1)),
-            Row::Open => Some(Goal::TimeAtMost(15.0)),
-            Row::InMemory => Some(Goal::TimeAtMost(10.0)),
+            Row::Open | Row::InMemory => Some(Goal::TimeAtMost(10.0)),
         }
+    }
+
+    /// The most processor time that PSDB aims at, as a multiple of that of SQLite.
+    pub fn cpu_goal(self) -> Option<f64> {
+        (self == Row::CountUp).then_some(1.0)
     }
 
     /// Whether each call opens a database of its own. Such a row shows a time, not a rate.

@@ -129,6 +129,14 @@ fn percentiles(from: &str, mut millis: Vec<f64>) -> Vec<(String, f64)> {
     [("p50", 500), ("p99", 990), (RAREST, 999)].into_iter().filter_map(at).collect()
 }
 
+/// The least rate of PSDB, as a multiple of the rate of `rival`.
+fn rate_goal(row: Row, ours: Kind, rival: Kind) -> f64 {
+    match (row.load, ours, rival) {
+        (Load::Live, Kind::Psdb, Kind::Etcd) if row.clients > 1 => 1.2,
+        _ => 1.0,
+    }
+}
+
 /// Delays are compared by their difference, because they can be negative.
 fn record_goals(row: Row, all: &[Figures], report: &mut Report) {
     for ours in all.iter().filter(|figures| !figures.kind.is_rival()) {
@@ -144,7 +152,7 @@ fn record_goals(row: Row, all: &[Figures], report: &mut Report) {
                 }
             } else {
                 let ratio = ours.rounds.rate().per_second / rival.rounds.rate().per_second;
-                report.at_least(&pair, ratio, 1.0);
+                report.at_least(&pair, ratio, rate_goal(row, ours.kind, rival.kind));
             }
         }
     }

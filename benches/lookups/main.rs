@@ -24,7 +24,7 @@ const COLUMNS: &str = "\
 
 /// The least rate of PSDB, as a multiple of the rate of MongoDB.
 const GOALS: [(Operation, usize, Kind, f64); 8] = [
-    (Operation::FindOne, 1, Kind::Psdb, 0.8),
+    (Operation::FindOne, 1, Kind::Psdb, 1.1),
     (Operation::FindOne, 1, Kind::Grpc, 0.8),
     (Operation::FindOne, MOST_CLIENTS, Kind::Psdb, 3.0),
     (Operation::FindOne, MOST_CLIENTS, Kind::Grpc, 1.5),

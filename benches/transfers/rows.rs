@@ -101,12 +101,11 @@ impl Row {
 
     /// The least rate of PSDB, as a multiple of the rate of `rival`.
     pub fn goal(self, rival: Kind) -> Option<f64> {
-        match (rival, self.clients) {
-            _ if self.is_hot => None,
-            (Kind::Sqlite, 1) => Some(0.9),
-            (Kind::Sqlite, _) => Some(4.0),
-            (Kind::Mongo, _) => Some(2.0),
-            (Kind::Psdb | Kind::Postgres, _) => None,
+        match (rival, self.clients, self.is_hot) {
+            (Kind::Sqlite, 1, false) | (Kind::Sqlite, MOST_CLIENTS, true) => Some(1.0),
+            (Kind::Sqlite, MOST_CLIENTS, false) => Some(4.0),
+            (Kind::Mongo, _, false) => Some(2.0),
+            _ => None,
         }
     }
 }
