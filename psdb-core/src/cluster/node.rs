@@ -18,11 +18,11 @@ use tokio::sync::watch;
 
 use crate::codec::frame;
 use crate::env::{DiskStats, Env, SimDisk, Task};
-use crate::master::{Homes, Master, MasterOptions};
+use crate::master::{Deployment, Master, MasterOptions};
 use crate::protocol::{MasterRequest, WorkerTraits};
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
-use crate::storage::{Directory, PageCache, Reserve, WalOptions};
+use crate::storage::{Directory, DirectoryKind, PageCache, WalOptions};
 use crate::transport::in_process::{CLOSED, Network};
 use crate::transport::{BoxFuture, Found, Handler, Message, Service};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, Result, ShardId};
@@ -346,9 +346,8 @@ impl Node {
             return Ok(());
         }
 
-        let reserve = if self.is_embedded() { Reserve::Growing } else { Reserve::Complete };
-        let directory =
-            Directory::open_with(&self.env, &self.directory, &self.name, reserve).await?;
+        let kind = if self.is_embedded() { DirectoryKind::Embedded } else { DirectoryKind::Node };
+        let directory = Directory::open_with(&self.env, &self.directory, &self.name, kind).await?;
         let opened = self.start_roles(settings, network, &directory).await;
         let (handler, home) = match opened {
             Ok(opened) => opened,
@@ -399,10 +398,17 @@ impl Node {
                 join: self.joins,
                 ..MasterOptions::new(name, settings.masters.clone())
             };
-            let homes = if self.is_embedded() { Homes::First } else { Homes::LeastLoaded };
+            let deployment =
+                if self.is_embedded() { Deployment::Embedded } else { Deployment::Cluster };
             let (directory, transport) = (directory.clone(), transport.clone());
-            let master =
-                Master::start_with(options, homes, env.clone(), directory, home.clone(), transport);
+            let master = Master::start_with(
+                options,
+                deployment,
+                env.clone(),
+                directory,
+                home.clone(),
+                transport,
+            );
             handler.master = Some(master.await?);
         }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::retries::Sender;
 use super::service::{Answer, Loads, incomplete};
-use super::{Core, Homes, placement};
+use super::{Core, Deployment, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse,
@@ -146,7 +146,8 @@ impl Core {
             });
         }
 
-        if self.homes == Homes::First {
+        // On one machine it gains nothing to keep databases apart.
+        if self.deployment == Deployment::Embedded {
             return Ok((0..count).map(ShardId).collect());
         }
 

@@ -126,13 +126,12 @@ impl MasterOptions {
     }
 }
 
-/// Which shards a new database gets.
+/// What a master is a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Homes {
-    /// Those with the least load, so that all machines get work.
-    LeastLoaded,
-    /// The first ones. On one machine it gains nothing to keep databases apart.
-    First,
+pub(crate) enum Deployment {
+    Cluster,
+    /// An embedded database. The only worker has the same directory.
+    Embedded,
 }
 
 /// A running master: a node that keeps the metadata of a cluster.
@@ -148,7 +147,7 @@ pub struct Master {
 /// What a master has from its start on, before it is admitted.
 struct Shared {
     options: MasterOptions,
-    homes: Homes,
+    deployment: Deployment,
     env: Env,
     directory: Directory,
     home: LogHome,
@@ -167,7 +166,7 @@ struct Shared {
 /// What the parts of an admitted master share.
 struct Core {
     options: MasterOptions,
-    homes: Homes,
+    deployment: Deployment,
     env: Env,
     directory: Directory,
     transport: Arc<dyn Transport>,
@@ -211,7 +210,7 @@ impl Master {
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Master> {
-        Master::start_with(options, Homes::LeastLoaded, env, directory, home, transport).await
+        Master::start_with(options, Deployment::Cluster, env, directory, home, transport).await
     }
 
     /// As [`Master::start`], with a rule for the shards of new databases.
@@ -220,18 +219,18 @@ impl Master {
     #[inline(never)]
     pub(crate) fn start_with(
         options: MasterOptions,
-        homes: Homes,
+        deployment: Deployment,
         env: Env,
         directory: Directory,
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> BoxFuture<'static, Result<Master>> {
-        Box::pin(Master::assemble(options, homes, env, directory, home, transport))
+        Box::pin(Master::assemble(options, deployment, env, directory, home, transport))
     }
 
     async fn assemble(
         options: MasterOptions,
-        homes: Homes,
+        deployment: Deployment,
         env: Env,
         directory: Directory,
         home: LogHome,
@@ -244,7 +243,7 @@ impl Master {
         let (failure, _) = watch::channel(None);
         let shared = Arc::new(Shared {
             options,
-            homes,
+            deployment,
             env: env.clone(),
             directory,
             home,
@@ -411,7 +410,7 @@ impl Shared {
             Arc::new(Reconciler::new(env.clone(), self.transport.clone(), group.clone()));
         let core = Arc::new(Core {
             options,
-            homes: self.homes,
+            deployment: self.deployment,
             env,
             directory: self.directory.clone(),
             transport: self.transport.clone(),

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Core;
 use super::databases::list;
 use super::health::Health;
 use super::retries::{ClientWrite, Sender};
+use super::{Core, Deployment};
 use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
@@ -257,11 +257,13 @@ impl Core {
         let node = NodeId::from_name(&heartbeat.name);
         let known = metadata.worker(node);
         let is_registered = known.is_some_and(|worker| {
+            // Starts are counted to find old copies. An embedded worker is copied with its master.
+            let is_same_start = self.deployment == Deployment::Embedded
+                || (worker.incarnation, worker.start) == (heartbeat.incarnation, heartbeat.start);
             worker.name == heartbeat.name
                 && worker.address == heartbeat.address
                 && worker.directory == heartbeat.directory
-                && worker.incarnation == heartbeat.incarnation
-                && worker.start == heartbeat.start
+                && is_same_start
                 && worker.traits == heartbeat.traits
         });
         if known.is_none() {

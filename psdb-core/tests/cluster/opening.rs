@@ -75,7 +75,8 @@ async fn no_step_waits_for_a_timer() {
     assert_eq!(env.instant().elapsed_since(begun), Duration::ZERO);
 }
 
-/// A closed log has no entries, and the next opening does the same work for any size.
+/// A closed log has no entries. The next opening reads little for any size, and writes only one
+/// superblock of each page file.
 #[tokio::test(start_paused = true)]
 async fn opening_does_not_grow_with_the_data() {
     for documents in [1, 3_000] {
@@ -94,9 +95,8 @@ async fn opening_does_not_grow_with_the_data() {
         cluster.close().await.expect("closes");
 
         let after = disk.stats();
-        let (syncs, bytes) =
-            (after.syncs - before.syncs, after.bytes_written - before.bytes_written);
-        assert!(syncs <= 13 && bytes < 300 << 10, "{documents}: {syncs} syncs, {bytes} bytes");
+        let (writes, syncs) = (after.writes - before.writes, after.syncs - before.syncs);
+        assert_eq!((writes, syncs), (2, 2), "{documents} documents");
     }
 }
 

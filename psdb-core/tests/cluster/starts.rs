@@ -91,7 +91,7 @@ async fn an_embedded_database_may_be_stopped_at_every_step_of_its_start() {
         disk.clear_faults();
         check(&disk, &env, &files, &format!("an error at operation {step}")).await;
     }
-    assert!(refused > 5, "{refused} openings met the error");
+    assert!(refused >= 4, "{refused} openings met the error");
 
     for millis in 0..80 {
         let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");

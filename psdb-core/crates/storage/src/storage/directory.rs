@@ -16,7 +16,8 @@
 //! The *incarnation* grows with every start. A directory that was restored from an old copy comes
 //! back with an incarnation that was used before, and the masters notice that. The directory is
 //! then marked as discarded. Without the mark, further starts would count up to an incarnation that
-//! was not used yet.
+//! was not used yet. An embedded database does not count its starts, since its master would be
+//! restored with it. That saves the syncs of this file.
 //!
 //! The cluster is noted when the node first joins one.
 //!
@@ -74,7 +75,8 @@ pub struct Identity {
     pub node: String,
     /// Drawn at random when the directory was made.
     pub directory: u64,
-    /// How often the node has started in this directory, this start included.
+    /// How often the node has started in this directory, this start included. An embedded database
+    /// does not count all of them.
     pub incarnation: u64,
     /// The cluster that the node has joined.
     pub cluster: Option<u64>,
@@ -106,14 +108,15 @@ pub struct Directory {
     reserve_due: Arc<AtomicU64>,
 }
 
-/// How much space a directory reserves for a start on a full disk.
+/// What a directory is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum Reserve {
-    /// All of it from the first start on.
-    Complete,
-    /// Half as much as its data take, until that is complete. See [`Directory::grow_reserve`].
-    Growing,
+pub enum DirectoryKind {
+    /// A node of a cluster. It reserves all space for a start on a full disk at once.
+    Node,
+    /// An embedded database. It reserves half as much as its data take, until the reserve is
+    /// complete. See [`Directory::grow_reserve`].
+    Embedded,
 }
 
 impl Directory {
@@ -125,16 +128,16 @@ impl Directory {
     /// [`Error::Corrupt`] when its identity is damaged, [`Error::NewerFormat`] when a newer build
     /// has used it in a way that this one does not read, [`Error::Storage`] when the disk refuses.
     pub async fn open(env: &Env, path: &Path, node: &str) -> Result<Directory> {
-        Directory::open_with(env, path, node, Reserve::Complete).await
+        Directory::open_with(env, path, node, DirectoryKind::Node).await
     }
 
-    /// As [`Directory::open`], with this kind of reserve.
+    /// As [`Directory::open`], for this kind of directory.
     #[doc(hidden)]
     pub async fn open_with(
         env: &Env,
         path: &Path,
         node: &str,
-        reserve: Reserve,
+        kind: DirectoryKind,
     ) -> Result<Directory> {
         let env = &hold_directory(env, path).await?;
         let deadline = env.instant() + LOCK_TIMEOUT;
@@ -143,8 +146,8 @@ impl Directory {
             let place = path.to_owned();
             let name = node.to_owned();
             let opened = env.blocking(move || {
-                let opened = open(&task_env, &place, &name)?;
-                Ok((opened, reserve_space(&task_env, &place, reserve)))
+                let opened = open(&task_env, &place, &name, kind)?;
+                Ok((opened, reserve_space(&task_env, &place, kind)))
             });
             match opened.await {
                 // The last process may be about to release it.
@@ -175,7 +178,7 @@ impl Directory {
         }
         let env = self.env.clone();
         let path = self.path.clone();
-        let reserve = move || reserve_space(&env, &path, Reserve::Growing);
+        let reserve = move || reserve_space(&env, &path, DirectoryKind::Embedded);
         let is_complete = self.env.blocking(reserve).await;
         self.reserve_due.store(next_growth(is_complete, logged_bytes), Ordering::Relaxed);
     }
@@ -317,7 +320,7 @@ pub async fn hold_directory(env: &Env, path: &Path) -> Result<Env> {
 }
 
 /// Locks the directory, checks that `node` may use it, and counts this start.
-fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
+fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opened> {
     let disk = env.disk();
     let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: named_with_owner(path, &error) },
@@ -351,6 +354,10 @@ fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
         },
     };
 
+    let is_open_again = kind == DirectoryKind::Embedded && identity.cluster.is_some();
+    if is_open_again && !is_exhausted(&**disk, path) {
+        return Ok((lock, identity));
+    }
     identity.incarnation += 1;
     write_identity(env, path, &identity)
         .map_err(|error| failed("write the identity of", path, &error))?;
@@ -414,7 +421,7 @@ pub fn check_not_discarded(env: &Env, path: &Path) -> Result<()> {
 fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()> {
     let disk = &**env.disk();
     let bytes = frame::encode(identity);
-    if !disk.space(path).is_ok_and(|space| space.free_bytes < RESERVE_STEP_BYTES) {
+    if !is_exhausted(disk, path) {
         match write(env, path, IDENTITY, &bytes) {
             Err(error) if is_full(&error) => {}
             written => return written,
@@ -438,10 +445,15 @@ fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()>
     write(env, path, IDENTITY, &bytes)
 }
 
+/// Whether a start needs the reserved space.
+fn is_exhausted(disk: &dyn Disk, path: &Path) -> bool {
+    disk.space(path).is_ok_and(|space| space.free_bytes < RESERVE_STEP_BYTES)
+}
+
 /// Reserves some space, so that the directory can be opened and documents can be deleted after the
 /// disk has become full. Reserves nothing on a disk that has little space left, since it is needed
 /// for other things then. Returns whether the reserve never has to grow.
-fn reserve_space(env: &Env, path: &Path, kind: Reserve) -> bool {
+fn reserve_space(env: &Env, path: &Path, kind: DirectoryKind) -> bool {
     let disk = &**env.disk();
     let reserve = path.join(START_RESERVE);
     let is_endless = disk.space(path).is_ok_and(|space| space.total_bytes == u64::MAX);
@@ -451,8 +463,8 @@ fn reserve_space(env: &Env, path: &Path, kind: Reserve) -> bool {
     }
 
     let wanted = match kind {
-        Reserve::Complete => START_RESERVE_BYTES,
-        Reserve::Growing => {
+        DirectoryKind::Node => START_RESERVE_BYTES,
+        DirectoryKind::Embedded => {
             let steps = (data_bytes(disk, path) / 2 / RESERVE_STEP_BYTES).max(1);
             START_RESERVE_BYTES.min(steps * RESERVE_STEP_BYTES)
         }

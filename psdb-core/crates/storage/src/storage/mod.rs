@@ -38,7 +38,7 @@ mod pager;
 mod superblock;
 
 pub use directory::{
-    Reserve, check_not_discarded, hold_directory, lock_existing, read_note, write_note,
+    DirectoryKind, check_not_discarded, hold_directory, lock_existing, read_note, write_note,
 };
 pub use headroom::{Claim, DiskRoom, FileRoom, fits_above_floor};
 pub use leftovers::cut_leftovers;

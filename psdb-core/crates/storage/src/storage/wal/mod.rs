@@ -259,7 +259,7 @@ impl Wal {
             failure: watch::Sender::new(None),
         });
 
-        let end = (recovered.segment, recovered.chain);
+        let end = (recovered.segment, recovered.seal, recovered.chain);
         let writer = Writer::new(env.clone(), dir.to_owned(), options, shared.clone(), end, lock);
         let task = lending::spawn(writer::run(writer, shared.clone()));
         let handle = Arc::new(Handle { shared, _writer: task });

@@ -24,6 +24,9 @@
 //! can be in that state. So the last batch is written again, with the same bytes at the same place.
 //! If the last segment has only its checkpoint, the whole segment is created again.
 //!
+//! **After a clean close.** A seal has no records, and all before it was durable. So the seal is
+//! written once more only when a batch is to follow it, and a log that is only read stays as it is.
+//!
 //! Invariants:
 //! 1. Every acknowledged record is returned, and no record that was not submitted.
 //! 2. If opening fails because of damage, nothing on the disk has changed.
@@ -65,6 +68,8 @@ pub(super) struct RecoveredLog {
     pub(super) forgotten: BTreeSet<u64>,
     pub(super) streams: Streams,
     pub(super) segment: Segment,
+    /// The last batch, if that is a seal and was not written again.
+    pub(super) seal: Option<Vec<u8>>,
     pub(super) chain: Chain,
     pub(super) stats: WalStats,
 }
@@ -87,14 +92,18 @@ pub(super) fn recover(
     }
 
     let mut stats = WalStats::default();
-    let segment = match last {
-        Some(last) => last.make_durable(disk, dir, options, &mut stats)?,
-        None => first_segment(env, dir, options, &mut replay, &mut stats)?,
+    let (segment, seal) = match last {
+        Some(last) if replay.is_sealed && last.torn_bytes == 0 => {
+            let (segment, seal) = last.resume();
+            (segment, Some(seal))
+        }
+        Some(last) => (last.make_durable(disk, dir, options, &mut stats)?, None),
+        None => (first_segment(env, dir, options, &mut replay, &mut stats)?, None),
     };
 
     let chain = replay.chain.unwrap_or(Chain::START);
     let Replay { streams, forgotten, .. } = replay;
-    Ok(RecoveredLog { contents, forgotten, streams, segment, chain, stats })
+    Ok(RecoveredLog { contents, forgotten, streams, segment, seal, chain, stats })
 }
 
 /// Verifies the log in `dir` without changing anything.
@@ -299,13 +308,10 @@ impl LastSegment {
         options: WalOptions,
         stats: &mut WalStats,
     ) -> Result<Segment, StorageError> {
-        let LastSegment { segment, last_batch: (offset, bytes), torn_bytes } = self;
-        let SegmentFile { file, path, header } = segment;
-        let end = offset + bytes.len() as u64;
-
-        stats.torn_bytes = torn_bytes;
-        if torn_bytes > 0 {
-            let path = path.display();
+        let LastSegment { segment, last_batch: (offset, bytes), torn_bytes } = &self;
+        stats.torn_bytes = *torn_bytes;
+        if *torn_bytes > 0 {
+            let (path, end) = (segment.path.display(), offset + bytes.len() as u64);
             tracing::warn!(
                 target: LOG_TARGET, %path, offset = end, torn_bytes,
                 "cutting a torn batch off the log"
@@ -313,26 +319,23 @@ impl LastSegment {
         }
 
         // The last batch is the checkpoint: create the segment again.
-        if offset == HEADER_BYTES as u64 {
-            return create_segment(disk, dir, options, (header, &bytes), stats);
+        if *offset == HEADER_BYTES as u64 {
+            return create_segment(disk, dir, options, (segment.header, bytes), stats);
         }
 
-        let failed = |action| {
-            let path = &path;
-            move |error| StorageError::io(action, path, error)
-        };
-        file.set_len(end).map_err(failed("truncate"))?;
-        let capacity = preallocation::capacity(header.number, options.segment_bytes);
-        let prepared = capacity.min(end + preallocation::OPENING_BYTES);
-        preallocation::extend(&*file, &path, end, preallocation::ahead(disk, dir, prepared))?;
-
-        // Write the last batch again, in case a failed sync has left it in memory only.
-        file.write_at(&bytes, offset).map_err(failed("write"))?;
-        file.sync().map_err(failed("sync"))?;
+        let (segment, last) = self.resume();
+        segment.rewrite_end(disk, dir, options, &last)?;
         disk.sync_dir(dir).map_err(|error| StorageError::io("sync", dir, error))?;
-        stats.bytes += bytes.len() as u64;
+        stats.bytes += last.len() as u64;
         stats.syncs += 2;
-        Ok(Segment::resume(file, path, header, end))
+        Ok(segment)
+    }
+
+    /// Returns the segment as it is, and its last batch.
+    fn resume(self) -> (Segment, Vec<u8>) {
+        let LastSegment { segment, last_batch: (offset, bytes), .. } = self;
+        let SegmentFile { file, path, header } = segment;
+        (Segment::resume(file, path, header, offset + bytes.len() as u64), bytes)
     }
 }
 

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch::{Chain, Salt};
-use super::preallocation;
+use super::{WalOptions, preallocation};
 use crate::env::{Disk, File, OpenMode};
 use crate::storage::StorageError;
 use crate::types::{PlantedBug, is_planted};
@@ -178,6 +178,26 @@ impl Segment {
         len: u64,
     ) -> Segment {
         Segment { file, path, number: header.number, salt: header.salt, len, has_batches: true }
+    }
+
+    /// Cuts off what follows the batch `last`, and preallocates room for more. Writes that batch
+    /// again, in case a failed sync has left it in memory only.
+    pub(super) fn rewrite_end(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        options: WalOptions,
+        last: &[u8],
+    ) -> Result<(), StorageError> {
+        let Segment { file, path, len: end, .. } = self;
+        let failed = |action| move |error| StorageError::io(action, path, error);
+        file.set_len(*end).map_err(failed("truncate"))?;
+        let capacity = preallocation::capacity(self.number, options.segment_bytes);
+        let prepared = capacity.min(end + preallocation::OPENING_BYTES);
+        preallocation::extend(&**file, path, *end, preallocation::ahead(disk, dir, prepared))?;
+
+        file.write_at(last, end - last.len() as u64).map_err(failed("write"))?;
+        file.sync().map_err(failed("sync"))
     }
 
     /// Appends a finished batch and syncs it.

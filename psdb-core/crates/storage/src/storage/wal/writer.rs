@@ -75,6 +75,8 @@ pub(super) struct Writer {
     options: WalOptions,
     shared: Arc<Shared>,
     segment: Segment,
+    /// The seal that the log was opened with, until the first batch.
+    old_seal: Option<Vec<u8>>,
     chain: Chain,
     /// Where the last batch begins in the segment.
     batch_at: u64,
@@ -182,7 +184,7 @@ impl Writer {
         dir: PathBuf,
         options: WalOptions,
         shared: Arc<Shared>,
-        (segment, chain): (Segment, Chain),
+        (segment, old_seal, chain): (Segment, Option<Vec<u8>>, Chain),
         lock: DirectoryLock,
     ) -> Writer {
         let buffer = BatchBuffer::new();
@@ -195,6 +197,7 @@ impl Writer {
             options,
             shared,
             segment,
+            old_seal,
             chain,
             batch_at,
             buffer,
@@ -283,11 +286,21 @@ impl Writer {
         self.room = self.shared.room();
         let records = batch.iter().flat_map(|submission| &submission.records);
         let is_probe = batch.iter().any(|submission| submission.is_probe);
-        let written = self.write(records.clone(), is_probe);
+        let written = self.unseal().and_then(|()| self.write(records.clone(), is_probe));
         if let Err(error) = written.and_then(|()| self.apply(records)) {
             return Err(Failure { batch, error });
         }
         answer(batch, &Ok(()));
+        Ok(())
+    }
+
+    /// Lets batches follow the seal that the log was opened with.
+    fn unseal(&mut self) -> Result<(), StorageError> {
+        let Some(seal) = self.old_seal.take() else { return Ok(()) };
+        self.segment.rewrite_end(&**self.env.disk(), &self.dir, self.options, &seal)?;
+        let mut stats = self.shared.stats.lock();
+        stats.bytes += seal.len() as u64;
+        stats.syncs += 1;
         Ok(())
     }
 
@@ -329,6 +342,9 @@ impl Writer {
     }
 
     fn seal(&mut self) -> Result<(), StorageError> {
+        if self.old_seal.is_some() {
+            return Ok(());
+        }
         // The next opening would read the purged entries only to drop them.
         if self.segment.len > CLOSED_BYTES && !self.shared.streams.lock().has_entries() {
             self.begin_segment()?;

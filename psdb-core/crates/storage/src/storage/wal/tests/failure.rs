@@ -123,6 +123,30 @@ fn what_an_opening_returned_survives_a_power_loss_right_afterwards() {
     });
 }
 
+/// The page cache shows the seal to the next opening, but the disk may never get it.
+#[test]
+fn a_batch_after_a_seal_whose_sync_failed_survives_a_power_loss() {
+    run(async {
+        for seed in 0..40 {
+            let disk = SimDisk::with_seed(seed);
+            let (wal, _) = open(&disk, WalOptions::default()).await.unwrap();
+            // The batch after the seal must not share all its sectors with it.
+            let text = "x".repeat(3_700 + 10 * seed as usize);
+            wal.write(vec![append(1, 1, &text)]).await.unwrap();
+            disk.fail_at(1, Fault::SyncError);
+            wal.close().await.unwrap_err();
+            drop(wal);
+            assert!(Wal::check(&disk, dir()).unwrap().is_sealed);
+
+            let (wal, _) = open(&disk, WalOptions::default()).await.unwrap();
+            wal.write(vec![append(1, 2, "afterwards")]).await.unwrap();
+            drop(wal);
+            disk.power_loss(seed);
+            assert_eq!(last_entry(&contents(&disk).await), 2, "seed {seed}");
+        }
+    });
+}
+
 #[test]
 fn an_error_while_opening_changes_no_content() {
     run(async {

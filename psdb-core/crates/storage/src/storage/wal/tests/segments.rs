@@ -183,7 +183,10 @@ fn segments_have_their_length_before_they_are_written() {
         assert_eq!(disk.list(dir()).unwrap().len(), 5, "they and the end mark");
         let (wal, streams) = open(&disk, options).await.unwrap();
         assert_eq!(streams[&1].entries.len() as u64, index);
-        assert_eq!(file_bytes(&disk, 4), used_bytes(&disk, 4) + first);
+        let closed = used_bytes(&disk, 4);
+        assert_eq!(file_bytes(&disk, 4), closed, "a log that is only read stays as it is");
+        wal.write(vec![slot(1, 0, "vote")]).await.unwrap();
+        assert_eq!(file_bytes(&disk, 4), closed + first);
 
         // The segment gets the rest before it is needed.
         while wal.stats().segments == 4 {
