@@ -580,7 +580,9 @@ impl ShardRequest {
                 (Operation::Query, database)
             }
             // The worker only reads, and only from this database, whatever the lookups say.
-            ShardRequest::Lookups(lookups) => (Operation::Query, &lookups.database),
+            ShardRequest::Lookups(lookups) | ShardRequest::ReplicaLookups(lookups) => {
+                (Operation::Query, &lookups.database)
+            }
             ShardRequest::Group { database, .. } => (Operation::Group, database),
             // The documents of a join are a part of the request, so the worker reads no others.
             ShardRequest::Pipeline { database, .. } => (Operation::Pipeline, database),

@@ -11,7 +11,7 @@
 //! request without options is sent by itself, in an ordinary frame.
 //!
 //! Invariant: the request in a decoded envelope has no other request inside, except in
-//! [`ShardRequest::Lookups`].
+//! lookups.
 //!
 //! **See also:** `previous::requests` for the form of release 0.1.2.
 

@@ -1,25 +1,30 @@
 //! Lookups: short reads on all shards of a worker, in one request.
 //!
-//! The worker sends no message to answer them. Its answers are therefore not confirmed: it may have
-//! lost the lead without knowing it. But each worker also reports the terms of its replicas, and
-//! the client uses an answer only if a majority of the shard's voters has the leader's term.
+//! The worker sends no message to answer them. Its answers are therefore not confirmed: its state
+//! may be old without its knowing. But each worker also reports on its replicas, and the client
+//! uses an answer only if a majority of the shard's voters agrees with the replica that gave it.
 //!
-//! **See also:** `raft::group::reads::term_report` for why this is linearizable.
+//! | request | who answers | the voters agree on |
+//! |---|---|---|
+//! | `Lookups` | the leader | the term |
+//! | `ReplicaLookups` | any replica that has applied its whole log | the end of the log |
+//!
+//! **See also:** `raft::group::reads::report` for why this is linearizable.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::ShardResponse;
-use crate::types::{DatabaseId, NodeId, ShardId, Term};
+use crate::types::{DatabaseId, LogIndex, NodeId, ShardId, Term};
 
 /// What one worker is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lookups {
     /// The database. A lookup of another database gets no answer.
     pub database: DatabaseId,
-    /// The shards whose terms the client needs, also those that other workers lead.
+    /// The shards on which the client needs reports, also those that other workers answer.
     pub shards: Vec<ShardId>,
-    /// The reads for the shards that this worker leads.
+    /// The reads that this worker is to answer.
     pub lookups: Vec<Lookup>,
 }
 
@@ -54,5 +59,31 @@ pub struct TermReport {
     /// It has not voted in a later term.
     pub term: Term,
     /// If it has answered as the leader: the voters, of which a majority must have this term.
+    pub voters: Option<Vec<NodeId>>,
+}
+
+/// The answer to [`super::ShardRequest::ReplicaLookups`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub struct ReplicaLookedUp {
+    /// A report of each requested shard that has a replica on this worker.
+    pub logs: Vec<LogReport>,
+    /// As [`LookedUp::answers`].
+    #[serde(deserialize_with = "crate::types::nested")]
+    pub answers: Vec<Option<ShardResponse>>,
+}
+
+/// The end of the log of one replica, after the request arrived.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub struct LogReport {
+    /// Its shard.
+    pub shard: ShardId,
+    /// Its number in Raft.
+    pub replica: NodeId,
+    /// It has acknowledged no later entry that may be committed.
+    pub end: LogIndex,
+    /// If it has answered from the state after that entry: the voters, of which a majority must
+    /// have this end.
     pub voters: Option<Vec<NodeId>>,
 }

@@ -65,7 +65,7 @@ pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};
 pub use lock::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use lookup::{LookedUp, Lookup, Lookups, TermReport};
+pub use lookup::{LogReport, LookedUp, Lookup, Lookups, ReplicaLookedUp, TermReport};
 pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,

@@ -26,7 +26,7 @@ use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
     ChangeOutcome, Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse,
     DocumentChange, FeedPage, FeedRequest, FeedState, IndexDefinition, LookedUp, Lookups,
-    RequestOwner, TransactionRequest, TransactionResponse, Work,
+    ReplicaLookedUp, RequestOwner, TransactionRequest, TransactionResponse, Work,
 };
 use crate::query::pipeline::{Report, ShardPart, Unseen};
 use crate::query::{
@@ -303,6 +303,9 @@ pub enum ShardRequest {
         /// The handle of the query.
         handle: u64,
     },
+    /// As [`ShardRequest::Lookups`], for replicas that need not lead. It needs level 5.
+    #[doc(hidden)]
+    ReplicaLookups(Lookups),
 }
 
 impl ShardRequest {
@@ -800,6 +803,9 @@ pub enum ShardResponse {
     /// As [`ShardResponse::Records`], for a request that has named its fields.
     #[doc(hidden)]
     RecordsAndFields(Box<RecordPage>, Vec<Unseen>),
+    /// The answer to [`ShardRequest::ReplicaLookups`].
+    #[doc(hidden)]
+    ReplicaLookedUp(ReplicaLookedUp),
 }
 
 impl ShardResponse {

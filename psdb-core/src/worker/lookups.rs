@@ -1,18 +1,19 @@
-//! Answers short reads on all shards that this worker leads, without a message to another node.
+//! Answers short reads on all shards of this worker, without a message to another node.
 //!
 //! ```text
 //! each requested replica ─► its term ─► a leader adds its voters, and takes a snapshot
+//!                    or  ─► the end of its log ─► one that has applied it does the same
 //! each lookup, each shard ─► a read by id, or the fast path of a query
 //! ```
 //! Whatever does not end at once gets no answer: a long query, an error, a locked document, a shard
-//! that is not led here. The client sends that part again by itself. So no lookup waits long for
+//! without a snapshot. The client sends that part again by itself. So no lookup waits long for
 //! another one, and nothing remains on the worker after the answer.
 //!
 //! Invariants:
 //! 1. Only the database of the request is read, because permissions are checked for that one.
 //! 2. The answer ends after the part with which it reaches [`MAX_BYTES`], or after [`MAX_PARTS`].
 //!
-//! **See also:** `client::route::lookup_round` checks that the leaders still led.
+//! **See also:** `client::route::lookup_round` checks that the snapshots were not old.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +21,18 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
+use super::cursors::Running;
 use super::expiry::get_unless_due;
 use super::fast_path::answer_fast;
 use super::intent_wait::{reads_of, writer_of};
 use super::service::Answer;
 use crate::protocol::{
-    Framed as _, LookedUp, Lookup, Lookups, Row, ShardEnvelope, ShardRequest, ShardResponse,
-    TermReport,
+    Framed as _, LogReport, LookedUp, Lookup, Lookups, ReplicaLookedUp, Row, ShardEnvelope,
+    ShardRequest, ShardResponse, TermReport,
 };
 use crate::query::{BoundPrograms, value_size};
-use crate::shard::{ReadSet, ShardView};
+use crate::raft::Group;
+use crate::shard::{ReadSet, Shard, ShardView};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::without_waiting;
 use crate::types::{DatabaseId, PlantedBug, ShardId, Timestamp, Value, is_planted};
@@ -41,7 +44,7 @@ const MAX_PARTS: usize = 4_096;
 /// More parts than these run on a blocking thread, because they would delay other tasks.
 const MAX_INLINE_PARTS: usize = 256;
 
-/// The state of one database on the shards that are led here.
+/// The state of one database on the shards that answer here.
 struct Snapshots {
     database: DatabaseId,
     views: SortedMap<ShardId, ShardView>,
@@ -51,8 +54,15 @@ struct Snapshots {
     now: Option<Timestamp>,
 }
 
+impl Snapshots {
+    fn new(database: DatabaseId) -> Snapshots {
+        Snapshots { database, views: SortedMap::new(), may_wait: false, now: None }
+    }
+}
+
 impl Core {
-    /// Answers lookups. Together they count as one running query of `shard`.
+    /// Answers lookups on the shards that are led here. Together they count as one running query of
+    /// `shard`.
     pub(super) async fn look_up(
         self: &Arc<Self>,
         shard: ShardId,
@@ -60,8 +70,77 @@ impl Core {
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let running = self.cursors.begin(self.env.random_u64(), shard)?;
-        let (terms, snapshots) = self.take_snapshots(database, shards, timeout).await;
+        // A replica that applies a long entry must not keep the others waiting.
+        let deadline = self.env.instant() + self.options.raft.heartbeat.min(timeout / 2);
+        let (mut terms, mut snapshots) = (Vec::new(), Snapshots::new(database));
 
+        for (shard, replica) in self.replicas_of(shards) {
+            let Some(term) = replica.voted_term() else { continue };
+            let left = deadline.elapsed_since(self.env.instant());
+            let voters = replica.voters_to_confirm(term, left).await;
+            if voters.is_some()
+                && let Ok(view) = replica.whole_state()
+            {
+                self.add_snapshot(&mut snapshots, (shard, &replica), view);
+            }
+            terms.push(TermReport { shard, replica: replica.node(), term, voters });
+        }
+        let answers = self.run_lookups(running, snapshots, lookups).await;
+        Ok(ShardResponse::LookedUp(LookedUp { terms, answers }))
+    }
+
+    /// As [`Core::look_up`], on the replicas that have applied their whole log.
+    pub(super) async fn look_up_in_replicas(
+        self: &Arc<Self>,
+        shard: ShardId,
+        Lookups { database, shards, lookups }: Lookups,
+    ) -> Answer<ShardResponse> {
+        let running = self.cursors.begin(self.env.random_u64(), shard)?;
+        let (mut logs, mut snapshots) = (Vec::new(), Snapshots::new(database));
+
+        for (shard, replica) in self.replicas_of(shards) {
+            let Some(end) = replica.log_end() else { continue };
+            let mut voters = None;
+            // A full cache is kept for the shards that are led here.
+            if !lookups.is_empty()
+                && replica.applied() == end
+                && !replica.reads_may_wait()
+                && let Ok((applied, view)) = replica.whole_state_at()
+                && applied == end
+            {
+                voters = replica.voters_after(applied);
+                self.add_snapshot(&mut snapshots, (shard, &replica), view);
+            }
+            logs.push(LogReport { shard, replica: replica.node(), end, voters });
+        }
+        let answers = self.run_lookups(running, snapshots, lookups).await;
+        Ok(ShardResponse::ReplicaLookedUp(ReplicaLookedUp { logs, answers }))
+    }
+
+    /// Returns the replicas that this worker has of `shards`, each once.
+    fn replicas_of(&self, shards: Vec<ShardId>) -> impl Iterator<Item = (ShardId, Group<Shard>)> {
+        let shards: SortedSet<ShardId> = shards.into_iter().take(MAX_PARTS).collect();
+        shards.into_iter().filter_map(|shard| Some((shard, self.replicas.get(shard)?)))
+    }
+
+    fn add_snapshot(
+        &self,
+        snapshots: &mut Snapshots,
+        (shard, replica): (ShardId, &Group<Shard>),
+        view: ShardView,
+    ) {
+        snapshots.views.insert(shard, view);
+        snapshots.may_wait |= replica.reads_may_wait();
+        snapshots.now = self.expiry.now_for(replica).or(snapshots.now);
+    }
+
+    /// Runs the lookups: on this thread, unless they are many or wait for the disk.
+    async fn run_lookups(
+        self: &Arc<Self>,
+        running: Running,
+        snapshots: Snapshots,
+        lookups: Vec<Lookup>,
+    ) -> Vec<Option<ShardResponse>> {
         let parts: usize = lookups.iter().map(|lookup| lookup.shards.len()).sum();
         let answer = || self.answer_all(&snapshots, &lookups);
         let inline = match (parts <= MAX_INLINE_PARTS, snapshots.may_wait) {
@@ -69,49 +148,15 @@ impl Core {
             (true, true) => without_waiting(answer),
             (false, _) => None,
         };
-        let answers = match inline {
-            Some(answers) => answers,
-            None => {
-                let core = self.clone();
-                let work = move || {
-                    let _running = running;
-                    core.answer_all(&snapshots, &lookups)
-                };
-                self.env.blocking(work).await
-            }
-        };
-        Ok(ShardResponse::LookedUp(LookedUp { terms, answers }))
-    }
-
-    /// Returns the terms of the replicas of `shards`, and the state of those that lead.
-    async fn take_snapshots(
-        &self,
-        database: DatabaseId,
-        shards: Vec<ShardId>,
-        timeout: Duration,
-    ) -> (Vec<TermReport>, Snapshots) {
-        // A replica that applies a long entry must not keep the others waiting.
-        let deadline = self.env.instant() + self.options.raft.heartbeat.min(timeout / 2);
-        let shards: SortedSet<ShardId> = shards.into_iter().take(MAX_PARTS).collect();
-        let mut terms = Vec::new();
-        let mut snapshots =
-            Snapshots { database, views: SortedMap::new(), may_wait: false, now: None };
-
-        for shard in shards {
-            let Some(replica) = self.replicas.get(shard) else { continue };
-            let Some(term) = replica.voted_term() else { continue };
-            let left = deadline.elapsed_since(self.env.instant());
-            let voters = replica.voters_to_confirm(term, left).await;
-            if voters.is_some()
-                && let Ok(view) = replica.whole_state()
-            {
-                snapshots.views.insert(shard, view);
-                snapshots.may_wait |= replica.reads_may_wait();
-                snapshots.now = self.expiry.now_for(&replica).or(snapshots.now);
-            }
-            terms.push(TermReport { shard, replica: replica.node(), term, voters });
+        if let Some(answers) = inline {
+            return answers;
         }
-        (terms, snapshots)
+        let core = self.clone();
+        let work = move || {
+            let _running = running;
+            core.answer_all(&snapshots, &lookups)
+        };
+        self.env.blocking(work).await
     }
 
     fn answer_all(&self, snapshots: &Snapshots, lookups: &[Lookup]) -> Vec<Option<ShardResponse>> {

@@ -217,6 +217,9 @@ impl Core {
                 Box::pin(self.query(shard, replica, envelope, timeout)).await
             }
             ShardRequest::Lookups(lookups) => Box::pin(self.look_up(shard, lookups, timeout)).await,
+            ShardRequest::ReplicaLookups(lookups) => {
+                Box::pin(self.look_up_in_replicas(shard, lookups)).await
+            }
             ShardRequest::NextPage { handle, cursor } => {
                 Box::pin(self.next_page(shard, (handle, cursor), Vec::new(), timeout)).await
             }

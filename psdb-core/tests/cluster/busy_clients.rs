@@ -41,7 +41,9 @@ impl Transport for Watched {
             if self.is_old
                 && matches!(
                     frame::decode(&message.body),
-                    Ok(ShardRequest::GetFirst { .. } | ShardRequest::Lookups(_))
+                    Ok(ShardRequest::GetFirst { .. }
+                        | ShardRequest::Lookups(_)
+                        | ShardRequest::ReplicaLookups(_))
                 )
             {
                 message.body = frame::encode(&u32::MAX);

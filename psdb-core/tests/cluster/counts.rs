@@ -50,7 +50,7 @@ fn calls_of_three_replicas_stay_below_their_ceilings() {
             (Call::Insert, [420.0, 83.0, 42.0, 3.0, 6.1, 3.1]),
             (Call::CountUp, [393.0, 85.0, 44.0, 3.0, 6.1, 3.1]),
             (Call::Transfer, [1790.0, 410.0, 243.0, 22.0, 18.0, 9.0]),
-            (Call::FindOne, [303.0, 52.0, 4.1, 3.0, 0.0, 0.0]),
+            (Call::FindOne, [262.0, 43.0, 3.5, 2.4, 0.0, 0.0]),
         ],
     );
 }

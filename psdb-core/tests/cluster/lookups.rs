@@ -1,5 +1,5 @@
-//! Proves that a short read costs one request to each worker and no message between workers, that
-//! it is linearizable, and that it has the same result with others as alone.
+//! Proves that a short read costs at most one request to each worker and no message between
+//! workers, that it is linearizable, and that it has the same result with others as alone.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,6 +23,7 @@ use crate::{TIMEOUT, eventually, three_and_three};
 const DOCUMENTS: usize = 60;
 const SHARDS: u32 = 6;
 const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
+const MAJORITY: usize = 2;
 
 /// Counts the requests of a client to shards.
 #[derive(Debug)]
@@ -37,7 +38,9 @@ impl Transport for Counting {
         if message.service == Service::Shard {
             match frame::decode(&message.body) {
                 Ok(ShardRequest::Level) => {}
-                Ok(ShardRequest::Lookups(_)) => _ = self.lookups.fetch_add(1, Ordering::Relaxed),
+                Ok(ShardRequest::Lookups(_) | ShardRequest::ReplicaLookups(_)) => {
+                    self.lookups.fetch_add(1, Ordering::Relaxed);
+                }
                 _ => _ = self.others.fetch_add(1, Ordering::Relaxed),
             }
         }
@@ -100,21 +103,60 @@ async fn leader(cluster: &Cluster, shard: ShardId) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_find_by_index_is_one_request_to_each_worker() {
+async fn a_find_by_index_is_one_request_to_each_of_a_majority() {
     let cluster = with_notes(1).await;
     let (notes, counting) = counted_notes(&cluster).await;
 
     let before = cluster.raft_traffic().messages;
     for number in 0..DOCUMENTS {
         find(&notes, number).await.expect("finds");
-        assert_eq!(counting.take(), (WORKERS.len(), 0));
+        assert_eq!(counting.take(), (MAJORITY, 0));
     }
     let counted = notes.count("lambda d: d['n'] < 7").await.expect("counts");
-    assert_eq!((counted.count, counting.take()), (7, (WORKERS.len(), 0)));
+    assert_eq!((counted.count, counting.take()), (7, (MAJORITY, 0)));
 
     // These are heartbeats. A round of each leader would be 12 messages for each find.
     let messages = cluster.raft_traffic().messages - before;
     assert!(messages < DOCUMENTS as u64, "{messages} messages between replicas");
+}
+
+/// Each worker in turn misses a write. It answers for all shards for some clients, and reports its
+/// logs to others.
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_behind_is_not_believed() {
+    let mut requests = Vec::new();
+    for behind in WORKERS {
+        let cluster = with_notes(2).await;
+        let mut finders = Vec::new();
+        for _ in 0..8 {
+            finders.push(counted_notes(&cluster).await);
+        }
+        let writer = cluster.client().database("notes");
+        let mut number = 0;
+        loop {
+            let shard = writer.update_one(&id(number), &json!({"k": 1})).await.expect("updates");
+            if leader(&cluster, shard.shard).await != behind {
+                break;
+            }
+            number += 1;
+        }
+        cluster.settle(TIMEOUT).await.expect("settles");
+
+        let others: Vec<_> = WORKERS.into_iter().filter(|worker| *worker != behind).collect();
+        cluster.partition(&[behind], &others);
+        let written = writer.update_one(&id(number), &json!({"k": 2})).await.expect("updates");
+        for (notes, counting) in &finders {
+            for _ in 0..2 {
+                assert_eq!(find(notes, number).await.expect("finds").version(), written.version);
+            }
+            requests.push(counting.take());
+        }
+    }
+
+    // After a miss, the shard is asked alone, and the next find asks the leaders.
+    let (missed, confirmed) = ((MAJORITY + WORKERS.len(), 1), (2 * MAJORITY, 0));
+    assert!(requests.iter().all(|it| [missed, confirmed].contains(it)), "{requests:?}");
+    assert!(requests.contains(&missed) && requests.contains(&confirmed), "{requests:?}");
 }
 
 /// A failing query, a long one and a document that does not exist are among the others.

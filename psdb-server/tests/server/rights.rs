@@ -577,6 +577,10 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
         (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),
+        (
+            ShardRequest::ReplicaLookups(Lookups { database, shards: vec![], lookups: vec![] }),
+            readers,
+        ),
         (ShardRequest::Pipeline { database, handle: 7, part, explain: false }, readers),
         (ShardRequest::NextPage { handle: 7, cursor: 1 }, readers),
         (ShardRequest::TakeOver.with_owner(RequestOwner::default()), ""),

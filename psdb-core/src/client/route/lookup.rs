@@ -1,4 +1,4 @@
-//! Lookups: reads that are expected to be short, with one request to each worker.
+//! Lookups: reads that are expected to be short, with at most one request to each worker.
 //!
 //! A query for several shards is first sent as a lookup. A busy client also sends reads of one
 //! shard as lookups, and all lookups of a database together.
@@ -106,10 +106,12 @@ impl Router {
             let request = WaitingLookup::new(request, shards, answered);
             let deadline = deadline.min(self.deadline(ROUND_TIME));
             let call = Call { place: database, request, bytes, deadline };
+            // The reads of a busy client are better spread over all workers.
+            let majority = if under_way.is_busy { None } else { self.majority_of(shards) };
             let core = self.core();
             let send = move |lookups: Vec<WaitingLookup>, deadline| async move {
                 let count = lookups.len();
-                lookup_round::run(&core, database, lookups, deadline).await;
+                lookup_round::run(&core, database, (lookups, majority), deadline).await;
                 Ok(vec![(); count])
             };
 

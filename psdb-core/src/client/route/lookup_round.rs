@@ -8,13 +8,16 @@
 //! of the other shards are usually enough for that. If they are not, all replicas of the shard are
 //! asked, so that the round does not depend on a particular one.
 //!
+//! A round can also ask only a `majority`. One worker then answers in the place of all leaders, and
+//! the reports have the ends of the logs in the place of the terms.
+//!
 //! Invariants:
 //! 1. Only reports from the same round confirm an answer. All its requests are sent after each of
 //!    its lookups began.
-//! 2. The leader says who the voters are. The client's map only says whom to ask.
+//! 2. The replica that answers says who the voters are. The client's map only says whom to ask.
 //! 3. A lookup ends as soon as its own shards are decided.
 //!
-//! **See also:** `raft::group::reads::term_report` for why this is linearizable.
+//! **See also:** `raft::group::reads::report` for why this is linearizable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +31,7 @@ use super::long_poll::ReplicaAnswer;
 use super::router::RouterCore;
 use crate::codec::frame;
 use crate::env::Instant;
-use crate::protocol::{LookedUp, Lookup, Lookups, Reply, ShardRequest, ShardResponse, TermReport};
+use crate::protocol::{LogReport, Lookup, Lookups, Reply, ShardRequest, ShardResponse, TermReport};
 use crate::sorted::SortedMap;
 use crate::transport::Service;
 use crate::types::{Address, DatabaseId, GroupId, NodeId, PlantedBug, ShardId, is_planted};
@@ -53,6 +56,8 @@ struct Part {
 
 #[derive(Default)]
 struct Round {
+    /// Whether the first worker answers for all shards.
+    asks_majority: bool,
     workers: Vec<AskedWorker>,
     shards: SortedMap<ShardId, AskedShard>,
 }
@@ -68,15 +73,27 @@ struct AskedWorker {
 }
 
 struct AskedShard {
-    /// The number of the worker that is asked as its leader.
-    leader: usize,
+    /// The number of the worker that is to answer.
+    reader: usize,
     /// The report of that worker.
-    claim: Option<TermReport>,
+    claim: Option<Report>,
     /// The reports of all workers.
-    reports: Vec<TermReport>,
-    /// Whether the leader is confirmed; `None` while further reports may decide that.
+    reports: Vec<Report>,
+    /// Whether the answer is confirmed; `None` while further reports may decide that.
     is_confirmed: Option<bool>,
 }
+
+/// What one replica has said.
+struct Report {
+    shard: ShardId,
+    replica: NodeId,
+    /// What the voters have to agree on: a term, or the end of the log.
+    mark: u64,
+    voters: Option<Vec<NodeId>>,
+}
+
+/// The reports and the answers of a worker. Both are empty after a failed request.
+type WorkerReply = (Vec<Report>, Vec<Option<ShardResponse>>);
 
 impl WaitingLookup {
     pub(super) fn new(
@@ -89,34 +106,39 @@ impl WaitingLookup {
     }
 }
 
-/// Sends the lookups of one database, and answers each of them.
+/// Sends the lookups of one database to the leaders or to a majority, and answers each of them.
 pub(super) async fn run(
     router: &Arc<RouterCore>,
     database: DatabaseId,
-    mut lookups: Vec<WaitingLookup>,
+    (mut lookups, majority): (Vec<WaitingLookup>, Option<Vec<Address>>),
     deadline: Instant,
 ) {
-    let mut round = Round::default();
+    let mut round = Round { asks_majority: majority.is_some(), ..Round::default() };
+    if let Some(part) = lookups.first().and_then(|lookup| lookup.parts.first()) {
+        for address in majority.into_iter().flatten() {
+            round.worker(address, part.shard);
+        }
+    }
     for lookup in &mut lookups {
         round.add(router, lookup);
     }
-    round.add_witnesses(router);
+    if !round.asks_majority {
+        round.add_witnesses(router);
+    }
 
     // Half of the time is left for the parts that this round does not answer.
     let timeout = router.time_left(deadline) / 2;
     let shards: Vec<ShardId> = round.shards.keys().copied().collect();
+    let request =
+        if round.asks_majority { ShardRequest::ReplicaLookups } else { ShardRequest::Lookups };
     let mut replies = FuturesUnordered::new();
     for (number, worker) in round.workers.iter_mut().enumerate() {
         let lookups = std::mem::take(&mut worker.lookups);
-        let request = ShardRequest::Lookups(Lookups { database, shards: shards.clone(), lookups });
-        let body = frame::encode(&request);
+        let body = frame::encode(&request(Lookups { database, shards: shards.clone(), lookups }));
         let to = worker.address.clone();
         let group = GroupId::of_shard(worker.shard);
         replies.push(async move {
-            match router.ask_node(&to, Service::Shard, group, &body, timeout).await {
-                Some(Reply::Done(ShardResponse::LookedUp(reply))) => (number, reply),
-                _ => (number, LookedUp::default()),
-            }
+            (number, reply_of(router.ask_node(&to, Service::Shard, group, &body, timeout).await))
         });
     }
 
@@ -127,12 +149,16 @@ pub(super) async fn run(
             round.answer(lookup);
         }
         if lookups.is_empty() {
-            return;
+            break;
         }
     }
 
-    // Too few voters have answered. They may have moved, and no other request would notice that.
-    if round.shards.values().any(|shard| shard.is_confirmed.is_none()) {
+    let count = |outcome| round.shards.values().filter(|it| it.is_confirmed == outcome).count();
+    let undecided = if lookups.is_empty() { 0 } else { count(None) };
+    if round.asks_majority {
+        router.note_misses(undecided + count(Some(false)));
+    } else if undecided > 0 {
+        // Too few voters have answered. They may have moved, and no other request would notice.
         let core = router.clone();
         router.env().spawn(async move { core.refresh_map(deadline).await }).detach();
     }
@@ -141,11 +167,33 @@ pub(super) async fn run(
     }
 }
 
+fn reply_of(reply: Option<Reply<ShardResponse>>) -> WorkerReply {
+    let of_term = |TermReport { shard, replica, term, voters }| Report {
+        shard,
+        replica,
+        mark: term.0,
+        voters,
+    };
+    let of_log = |LogReport { shard, replica, end, voters }| {
+        let mark = if is_planted(PlantedBug::LongerLogIgnored) { 0 } else { end.0 };
+        Report { shard, replica, mark, voters }
+    };
+    match reply {
+        Some(Reply::Done(ShardResponse::LookedUp(reply))) => {
+            (reply.terms.into_iter().map(of_term).collect(), reply.answers)
+        }
+        Some(Reply::Done(ShardResponse::ReplicaLookedUp(reply))) => {
+            (reply.logs.into_iter().map(of_log).collect(), reply.answers)
+        }
+        _ => WorkerReply::default(),
+    }
+}
+
 impl Round {
-    /// Adds each part of a lookup to the request for its leader.
+    /// Adds each part of a lookup to the request for the worker that is to answer it.
     fn add(&mut self, router: &RouterCore, lookup: &mut WaitingLookup) {
         for part in &mut lookup.parts {
-            let Some(number) = self.leader(router, part.shard) else { continue };
+            let Some(number) = self.reader(router, part.shard) else { continue };
             let worker = &mut self.workers[number];
             part.place = Some((number, worker.parts));
             worker.parts += 1;
@@ -161,15 +209,16 @@ impl Round {
         }
     }
 
-    /// Returns the number of the worker that is asked as the leader of a shard.
-    fn leader(&mut self, router: &RouterCore, shard: ShardId) -> Option<usize> {
+    /// Returns the number of the worker that is to answer for a shard.
+    fn reader(&mut self, router: &RouterCore, shard: ShardId) -> Option<usize> {
         if let Some(asked) = self.shards.get(&shard) {
-            return Some(asked.leader);
+            return Some(asked.reader);
         }
-        let leader = self.worker(router.known_leader(shard)?, shard);
-        let asked = AskedShard { leader, claim: None, reports: Vec::new(), is_confirmed: None };
+        let reader =
+            if self.asks_majority { 0 } else { self.worker(router.known_leader(shard)?, shard) };
+        let asked = AskedShard { reader, claim: None, reports: Vec::new(), is_confirmed: None };
         self.shards.insert(shard, asked);
-        Some(leader)
+        Some(reader)
     }
 
     /// Returns the number of the worker at `address`, which has a replica of `shard`. That worker
@@ -197,19 +246,18 @@ impl Round {
         }
     }
 
-    /// Notes the reply of a worker. That of a failed request is empty.
-    fn note(&mut self, worker: usize, LookedUp { terms, answers }: LookedUp) {
+    fn note(&mut self, worker: usize, (reports, answers): WorkerReply) {
         self.workers[worker].answers = Some(answers);
-        for mut report in terms {
+        for mut report in reports {
             let Some(shard) = self.shards.get_mut(&report.shard) else { continue };
-            if shard.leader == worker {
-                shard.claim = Some(TermReport { voters: report.voters.take(), ..report });
+            if shard.reader == worker {
+                shard.claim = Some(Report { voters: report.voters.take(), ..report });
             }
             shard.reports.push(report);
         }
 
         for shard in self.shards.values_mut() {
-            if shard.is_confirmed.is_none() && self.workers[shard.leader].answers.is_some() {
+            if shard.is_confirmed.is_none() && self.workers[shard.reader].answers.is_some() {
                 shard.is_confirmed = confirms(&shard.reports, shard.claim.as_ref());
             }
         }
@@ -240,20 +288,20 @@ impl Round {
     }
 }
 
-/// Whether a majority of voters has the term of the leader's `claim`; `None` if that depends on
-/// voters that have not reported.
-fn confirms(reports: &[TermReport], claim: Option<&TermReport>) -> Option<bool> {
-    let Some(TermReport { term, voters: Some(voters), .. }) = claim else { return Some(false) };
+/// Whether a majority of voters has the mark of `claim`; `None` if that depends on voters that
+/// have not reported.
+fn confirms(reports: &[Report], claim: Option<&Report>) -> Option<bool> {
+    let Some(Report { mark, voters: Some(voters), .. }) = claim else { return Some(false) };
     if is_planted(PlantedBug::LookupWithoutMajority) {
         return Some(true);
     }
 
     // Voters are counted, and not reports: one replica may answer at two addresses.
-    let term_of = |voter: &NodeId| {
-        reports.iter().find(|report| report.replica == *voter).map(|report| report.term)
+    let mark_of = |voter: &NodeId| {
+        reports.iter().find(|report| report.replica == *voter).map(|report| report.mark)
     };
-    let agree = voters.iter().filter(|voter| term_of(voter) == Some(*term)).count();
-    let silent = voters.iter().filter(|voter| term_of(voter).is_none()).count();
+    let agree = voters.iter().filter(|voter| mark_of(voter) == Some(*mark)).count();
+    let silent = voters.iter().filter(|voter| mark_of(voter).is_none()).count();
     let is_majority = |count: usize| 2 * count > voters.len();
     (is_majority(agree) || !is_majority(agree + silent)).then_some(is_majority(agree))
 }
@@ -263,10 +311,9 @@ mod tests {
     //! Proves that only a majority of the leader's voters with the leader's term confirms it.
 
     use super::*;
-    use crate::types::Term;
 
-    fn report(replica: u64, term: u64) -> TermReport {
-        TermReport { shard: ShardId(0), replica: NodeId(replica), term: Term(term), voters: None }
+    fn report(replica: u64, term: u64) -> Report {
+        Report { shard: ShardId(0), replica: NodeId(replica), mark: term, voters: None }
     }
 
     #[test]
@@ -284,7 +331,7 @@ mod tests {
             (&[2, 3, 4], &[(1, 7), (2, 7)], None),
         ] {
             let ids = voters.iter().copied().map(NodeId).collect();
-            let claim = TermReport { voters: Some(ids), ..report(1, 7) };
+            let claim = Report { voters: Some(ids), ..report(1, 7) };
             let reports: Vec<_> = terms.iter().map(|(id, term)| report(*id, *term)).collect();
             assert_eq!(confirms(&reports, Some(&claim)), expected, "{voters:?}: {terms:?}");
         }

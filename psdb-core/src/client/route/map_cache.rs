@@ -68,6 +68,16 @@ impl MapCache {
         map.shards.get(&shard).map(Placement::addresses).unwrap_or_default()
     }
 
+    /// The most replicas that one of `shards` has, if each has one on each of `workers`.
+    pub(super) fn most_replicas(&self, shards: &[ShardId], workers: &[Address]) -> Option<usize> {
+        let map = self.map.lock().clone();
+        shards.iter().try_fold(0, |most, shard| {
+            let replicas = &map.shards.get(shard)?.replicas;
+            let has_replica = |worker| replicas.values().any(|address| address == worker);
+            workers.iter().all(has_replica).then(|| replicas.len().max(most))
+        })
+    }
+
     /// Whether there is no map with shards yet.
     pub(crate) fn is_without_map(&self) -> bool {
         self.map.lock().shards.is_empty()

@@ -10,6 +10,7 @@ pub(super) mod idempotency;
 pub(super) mod long_poll;
 pub(super) mod lookup;
 mod lookup_round;
+mod majority;
 pub(super) mod map_cache;
 mod notice;
 pub(super) mod options;

@@ -24,6 +24,7 @@ use super::features::Levels;
 use super::feed_poll::SharedPolls;
 use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
+use super::majority::MajorityPause;
 use super::map_cache::{MapCache, Route};
 use super::options::ClientOptions;
 use super::reader_memory::ReaderMemory;
@@ -72,7 +73,8 @@ pub(crate) struct RouterCore {
     /// The node that this client is a part of. It knows the masters when all other nodes are new.
     pub(crate) own_node: std::sync::OnceLock<Address>,
     pub(crate) options: ClientOptions,
-    cache: MapCache,
+    pub(super) cache: MapCache,
+    pub(super) majority_pause: MajorityPause,
     pub(super) session: Session,
     pub(super) levels: Levels,
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
@@ -157,6 +159,7 @@ impl RouterCore {
             own_node: std::sync::OnceLock::new(),
             options,
             cache: MapCache::default(),
+            majority_pause: MajorityPause::default(),
             session,
             levels: Levels::default(),
             page_key: Mutex::default(),

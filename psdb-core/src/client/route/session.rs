@@ -48,6 +48,11 @@ impl Session {
         Session(Arc::new(Shared { client, groups: Mutex::default() }))
     }
 
+    /// The random number of this client.
+    pub(super) fn client(&self) -> ClientId {
+        self.0.client
+    }
+
     /// Takes the next number for a write to `group`.
     pub(crate) fn begin(&self, group: GroupId) -> Ticket {
         let mut groups = self.0.groups.lock();

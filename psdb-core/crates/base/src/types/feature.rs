@@ -54,6 +54,8 @@ pub enum Feature {
     BoundedFeedPages,
     /// A change can require that its document is missing.
     MissingDocuments,
+    /// A replica that does not lead can answer lookups.
+    ReplicaLookups,
 }
 
 impl Feature {
@@ -79,7 +81,8 @@ impl Feature {
             | Feature::ExpiryUnits
             | Feature::NamedFields
             | Feature::BoundedFeedPages
-            | Feature::MissingDocuments => 5,
+            | Feature::MissingDocuments
+            | Feature::ReplicaLookups => 5,
         }
     }
 

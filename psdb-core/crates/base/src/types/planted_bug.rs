@@ -100,11 +100,13 @@ pub enum PlantedBug {
     LagInEntries,
     /// A node with a damaged entry in its log does not start.
     DamagedLogStops,
+    /// A client uses the answer of a replica although the log of another one is longer.
+    LongerLogIgnored,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 45] = [
+    pub const ALL: [PlantedBug; 46] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -125,6 +127,7 @@ impl PlantedBug {
         PlantedBug::ClaimWithoutChoice,
         PlantedBug::ErrorBeforeEntry,
         PlantedBug::LookupWithoutMajority,
+        PlantedBug::LongerLogIgnored,
         PlantedBug::LagInEntries,
         PlantedBug::DamagedLogStops,
         PlantedBug::ReadShardsNotPrepared,
@@ -175,6 +178,7 @@ impl PlantedBug {
             PlantedBug::ClaimWithoutChoice => "claim-without-choice",
             PlantedBug::ErrorBeforeEntry => "error-before-entry",
             PlantedBug::LookupWithoutMajority => "lookup-without-majority",
+            PlantedBug::LongerLogIgnored => "longer-log-ignored",
             PlantedBug::LagInEntries => "lag-in-entries",
             PlantedBug::DamagedLogStops => "damaged-log-stops",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",

@@ -22,7 +22,7 @@
 //!
 //! **Not supported:** leader leases. Safety must not depend on clocks.
 //!
-//! **See also:** `term_report`, for reads whose client confirms the leader without a round.
+//! **See also:** `report`, for reads whose client confirms the leader without a round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};

@@ -1,4 +1,4 @@
-//! Linearizable reads: how a replica, or its reader, confirms that it still leads.
+//! Linearizable reads: how a replica, or its reader, confirms that its state is not old.
 
 pub(super) mod barrier;
-mod term_report;
+mod report;

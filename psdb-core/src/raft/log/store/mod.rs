@@ -67,6 +67,8 @@ struct Log {
     purge_allowed: Option<LogId>,
     /// The last entry, which may be purged.
     last: Option<LogId>,
+    /// The last entry before a truncation, until the next entry is appended.
+    truncated: Option<u64>,
     /// The newest entries. If some are missing here, they are durable.
     tail: BTreeMap<u64, Entry>,
     tail_bytes: usize,
@@ -183,6 +185,13 @@ impl LogStore {
     /// Returns the index of the last entry, even if it is purged.
     pub(crate) fn last_index(&self) -> Option<u64> {
         self.log.lock().last.map(|last| last.index)
+    }
+
+    /// As [`LogStore::last_index`], but entries count until they are replaced. The engine may
+    /// truncate committed ones before it installs a snapshot that has them.
+    pub(crate) fn reached(&self) -> Option<LogIndex> {
+        let log = self.log.lock();
+        log.last.map(|last| last.index).max(log.truncated).map(LogIndex)
     }
 
     /// Returns the first of the `count` entries up to `last` from which on all of them have at most
@@ -366,7 +375,7 @@ impl Log {
     }
 
     fn push(&mut self, entry: Entry) {
-        self.last = Some(entry.log_id);
+        (self.last, self.truncated) = (Some(entry.log_id), None);
         self.tail_bytes += entry.size_bytes();
         self.tail.insert(entry.log_id.index, entry);
     }
@@ -528,6 +537,7 @@ impl RaftLogStorage<Engine> for LogStore {
             log.tail.split_off(&log_id.index);
             let kept = std::mem::take(&mut log.tail);
             log.set_tail(kept);
+            log.truncated = log.truncated.max(log.last.map(|last| last.index));
             log.last = before.map(|entry| entry.log_id).or(log.purged);
         }
 
