@@ -116,7 +116,6 @@ impl Engine {
 
     pub async fn measure(&self, operation: Operation, clients: usize, time: Duration) -> Measured {
         let text = text();
-        let written_before = self.servers_written_bytes();
         let round = Round::begin(self.servers_time());
 
         let latencies = match self {
@@ -163,9 +162,7 @@ impl Engine {
             }
         };
 
-        let mut measured = round.end(self.servers_time(), latencies);
-        measured.written_bytes += self.servers_written_bytes() - written_before;
-        measured
+        round.end(self.servers_time(), latencies)
     }
 
     pub async fn stop(self) {
@@ -179,14 +176,6 @@ impl Engine {
             Engine::Psdb(servers, _) | Engine::Gateway(servers, _) => servers.cpu_time(),
             Engine::Etcd(etcd, _) => etcd.cpu_time(),
             _ => Duration::ZERO,
-        }
-    }
-
-    fn servers_written_bytes(&self) -> u64 {
-        match self {
-            Engine::Psdb(servers, _) | Engine::Gateway(servers, _) => servers.written_bytes(),
-            Engine::Etcd(etcd, _) => etcd.written_bytes(),
-            _ => 0,
         }
     }
 }

@@ -70,7 +70,7 @@ impl Row {
         let servers = CLUSTERS.contains(&self.kind).then(|| format!("{servers_micros:.1}"));
         let cpu = format!("{} | {clients_micros:.1}", servers.unwrap_or_default());
         let writes = self.operation != Get && self.kind != Kind::Echo;
-        let written = writes.then(|| written_bytes_each(&self.rounds).to_string());
+        let written = writes.then(|| written_bytes_each(&self.rounds));
         let written = written.unwrap_or_default();
 
         format!("{} {per_second:.0} | {times} | {cpu} | {written} |", self.name())

@@ -232,7 +232,7 @@ fn table(figures: &Figures, report: &mut Report) -> String {
 fn table_of_writes(figures: &Figures) -> String {
     let line = |(&(row, kind), run): (&(Row, Kind), &Measured)| {
         let times = [run.p50, run.p99, run.p999].map(|time| with_commas(time.as_micros() as u64));
-        let bytes = with_commas(written_bytes_each(&[*run]));
+        let bytes = written_bytes_each(&[*run]);
         format!("| {} | {} | {} | {bytes} |\n", row.name(), kind.title(), times.join(" | "))
     };
     let lines: String = figures.long_runs.iter().map(line).collect();

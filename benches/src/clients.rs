@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::cpu::cpu_time;
+use crate::with_commas;
 use crate::written::written_bytes;
 
 /// The result of one round.
@@ -18,8 +19,8 @@ pub struct Measured {
     pub servers_micros: f64,
     /// The processor time of one operation in this process.
     pub clients_micros: f64,
-    /// What all operations together wrote to the disk. A [`Round`] counts only this process.
-    pub written_bytes: u64,
+    /// What the disk has received meanwhile, if that is known.
+    pub written_bytes: Option<u64>,
 }
 
 /// A round that has begun.
@@ -27,7 +28,7 @@ pub struct Round {
     begun: Instant,
     servers: Duration,
     clients: Duration,
-    written_bytes: u64,
+    written_bytes: Option<u64>,
 }
 
 impl Round {
@@ -44,7 +45,7 @@ impl Round {
     pub fn end(self, servers: Duration, mut latencies: Vec<Duration>) -> Measured {
         let took = self.begun.elapsed();
         let clients = cpu_time() - self.clients;
-        let written_bytes = written_bytes() - self.written_bytes;
+        let written_bytes = written_bytes().zip(self.written_bytes).map(|(now, then)| now - then);
 
         latencies.sort_unstable();
         let count = latencies.len();
@@ -62,10 +63,12 @@ impl Round {
     }
 }
 
-/// The mean bytes written for one operation. A median would hide the rounds with a checkpoint.
-pub fn written_bytes_each(rounds: &[Measured]) -> u64 {
-    let bytes: u64 = rounds.iter().map(|round| round.written_bytes).sum();
-    bytes / rounds.iter().map(|round| round.operations).sum::<u64>()
+/// The mean bytes written for one operation, as a cell of a table. A median would hide the rounds
+/// with a checkpoint.
+pub fn written_bytes_each(rounds: &[Measured]) -> String {
+    let bytes: Option<u64> = rounds.iter().map(|round| round.written_bytes).sum();
+    let operations: u64 = rounds.iter().map(|round| round.operations).sum();
+    bytes.map(|bytes| with_commas(bytes / operations)).unwrap_or_default()
 }
 
 /// Lets tasks repeat an operation, and returns how long each took. Each call has its own number.

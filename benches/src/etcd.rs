@@ -118,11 +118,6 @@ impl Etcd {
         self.members.iter().map(|member| member.process.cpu_time()).sum()
     }
 
-    /// The bytes that all members have written to the disk so far.
-    pub fn written_bytes(&self) -> u64 {
-        self.members.iter().map(|member| member.process.written_bytes()).sum()
-    }
-
     async fn status(&self, member: usize) -> Option<Status> {
         let answer = self.ask(member, "maintenance/status", &json!({})).await?;
         let text = |value: &Value| value.as_str().map(str::to_owned);

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use crate::cpu::{cpu_time_of, cpu_time_with_children};
-use crate::written::written_bytes_of;
 
 /// A command, and its process while it runs.
 pub struct Process {
@@ -57,11 +56,6 @@ impl Process {
     /// As [`Process::cpu_time`], together with the processes that it has started.
     pub fn cpu_time_with_children(&self) -> Duration {
         cpu_time_with_children(self.child.as_ref().expect("it runs").id())
-    }
-
-    /// The bytes that the process has written to the disk so far.
-    pub fn written_bytes(&self) -> u64 {
-        written_bytes_of(&self.child.as_ref().expect("it runs").id().to_string())
     }
 }
 

@@ -153,11 +153,6 @@ impl Servers {
     pub fn cpu_time(&self) -> Duration {
         self.nodes.values().map(Process::cpu_time).sum()
     }
-
-    /// The bytes that all nodes have written to the disk so far.
-    pub fn written_bytes(&self) -> u64 {
-        self.nodes.values().map(Process::written_bytes).sum()
-    }
 }
 
 async fn connect(hosts: &[String]) -> Client {

@@ -1,19 +1,20 @@
-//! The bytes that processes write to the disk.
+//! The bytes that reach the disk.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 
-/// The bytes that this process has written so far, all threads together.
-pub fn written_bytes() -> u64 {
-    written_bytes_of("self")
-}
+use crate::scratch::scratch_place;
 
-/// As [`written_bytes`], of the process with this id.
+/// The kernel counts in this unit, whatever the disk has.
+const SECTOR_BYTES: u64 = 512;
+
+/// The bytes that the disk of the benchmarks has received so far, from all processes; `None` if the
+/// file system has no disk of its own.
 ///
-/// The kernel counts a whole folio of its cache whenever a write makes it dirty. A folio can have
-/// many pages, of which the disk receives only those that have changed. So this can be far more
-/// than reaches the disk. The journal of the file system is left out.
-pub fn written_bytes_of(process: &str) -> u64 {
-    let counters = fs::read_to_string(format!("/proc/{process}/io")).expect("the process runs");
-    let bytes = counters.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-    bytes.and_then(|bytes| bytes.parse().ok()).expect("the kernel counts written bytes")
+/// The counter of a process would be too high: it has a whole folio of the cache for each write.
+pub fn written_bytes() -> Option<u64> {
+    let device = fs::metadata(scratch_place()).ok()?.dev();
+    let (major, minor) = (device >> 8 & 0xfff, device & 0xff | device >> 12 & 0xfff00);
+    let counters = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
+    Some(counters.split_whitespace().nth(6)?.parse::<u64>().ok()? * SECTOR_BYTES)
 }

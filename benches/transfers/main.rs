@@ -149,7 +149,7 @@ fn table(part: Part, measured: &[(Row, Rounds)], report: &mut Report) -> String 
                 format!("{:.1}", median_millis(rounds, |round| round.p999)),
             ];
             if part == Part::Embedded {
-                cells.push(with_commas(written_bytes_each(rounds)));
+                cells.push(written_bytes_each(rounds));
             }
             cells.push(ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default());
             lines.push(format!("| {name} | {title} | {} |", cells.join(" | ")));
