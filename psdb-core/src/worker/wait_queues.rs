@@ -9,12 +9,16 @@
 //! writers of a busy document take turns. A client's place ends by itself: when its turn is over,
 //! and when the client stops asking for it.
 //!
+//! A client may pass clients that wait for other documents too, if its own documents are free. So
+//! more transactions have their turn at once, and share a sync.
+//!
 //! A place for a filter or a whole database keeps plain writes waiting only during its turn. A
 //! write waits for a filter only if its document matches before or after.
 //!
 //! Invariants:
 //! 1. A place in the queue only decides who waits. Conditions and votes decide what is applied.
-//! 2. A caller waits only for places that exist when it arrives, so it cannot starve.
+//! 2. A caller waits only for places that exist when it arrives, and for those that pass them. Each
+//!    is passed at most [`MAX_PASSES`] times, so no caller starves.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,6 +38,8 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(5);
 /// With this many places, or this many bytes in them, a worker has no room for those of clients.
 const MAX_HOLDS: usize = 4_096;
 const MAX_BYTES: usize = 32 << 20;
+/// How often a place lets a later one go first.
+const MAX_PASSES: u32 = 16;
 
 /// The wait queue of a worker. Clones share it.
 #[derive(Clone, Default)]
@@ -69,16 +75,30 @@ struct Held {
 
 struct Lease {
     until: watch::Sender<Instant>,
-    has_turn: bool,
+    stage: Stage,
+    /// Tells its client that it no longer waits.
+    advanced: watch::Sender<()>,
     /// The documents with their filters compiled, if there are any.
     filters: Option<Arc<ReadSet>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Waits {
+        passes: u32,
+    },
+    /// No place before it has any of its documents.
+    First,
+    HasTurn,
 }
 
 /// Where a client is in the queue.
 pub(super) enum Standing {
     HasTurn,
-    /// Its turn can begin if this is empty.
-    Behind(InTheWay),
+    /// Its turn can begin.
+    First,
+    /// It should look again when this changes.
+    Behind(watch::Receiver<()>),
     /// It has no place.
     Outside,
 }
@@ -100,13 +120,23 @@ impl Held {
                 || self.shard == later.shard && self.documents.iter().any(have_filters))
     }
 
+    fn stage(&self) -> Option<Stage> {
+        self.lease.as_ref().map(|lease| lease.stage)
+    }
+
+    /// How often it was passed, if it is a client's place that waits for named documents.
+    fn passes(&self) -> Option<u32> {
+        let Stage::Waits { passes } = self.stage()? else { return None };
+        (!self.documents.iter().any(Reads::is_wide)).then_some(passes)
+    }
+
     fn is_of_client(&self, shard: ShardId, holder: u64) -> bool {
         self.shard == shard && self.holder == QueueOwner::Client(holder)
     }
 
     /// Whether it is a client's place for a whole database, and its turn has not begun.
     fn awaits_whole(&self, database: DatabaseId) -> bool {
-        self.lease.as_ref().is_some_and(|lease| !lease.has_turn)
+        self.stage().is_some_and(|stage| stage != Stage::HasTurn)
             && self.documents.iter().any(|it| it.database == database && it.is_whole)
     }
 }
@@ -151,6 +181,7 @@ impl WaitQueues {
         let (end, ended) = watch::channel(());
         let mut held = self.0.held.lock();
         held.push(Held { shard, holder, bytes: size_of_all(&documents), documents, end, lease });
+        advance(&mut held);
         self.0.count.store(held.len(), Ordering::Relaxed);
         QueuePlace { wait_queues: self.clone(), ended }
     }
@@ -175,7 +206,8 @@ impl WaitQueues {
         let has_filters = documents.iter().any(|reads| !reads.filters.is_empty());
         let filters = has_filters.then(|| Arc::new(ReadSet::new(documents.to_vec())));
         let (until, mut end) = watch::channel(until);
-        let lease = Some(Lease { until, has_turn: false, filters });
+        let stage = Stage::Waits { passes: 0 };
+        let lease = Some(Lease { until, stage, advanced: watch::Sender::new(()), filters });
         let place = self.add(shard, QueueOwner::Client(holder), documents.to_vec(), lease);
 
         let own_env = env.clone();
@@ -183,7 +215,9 @@ impl WaitQueues {
             let _place = place;
             loop {
                 let left = end.borrow_and_update().elapsed_since(own_env.instant());
-                if !matches!(own_env.timeout(left, end.changed()).await, Ok(Ok(()))) {
+                if left.is_zero()
+                    || matches!(own_env.timeout(left, end.changed()).await, Ok(Err(_)))
+                {
                     return;
                 }
             }
@@ -194,14 +228,16 @@ impl WaitQueues {
     /// Returns where a client is. Unless it has its turn, its place now lasts `until` then.
     pub(super) fn standing(&self, (shard, holder): (ShardId, u64), until: Instant) -> Standing {
         let held = self.0.held.lock();
-        let Some(at) = held.iter().position(|held| held.is_of_client(shard, holder)) else {
-            return Standing::Outside;
-        };
-        let Some(lease) = held[at].lease.as_ref().filter(|lease| !lease.has_turn) else {
+        let own = held.iter().find(|held| held.is_of_client(shard, holder));
+        let Some(lease) = own.and_then(|own| own.lease.as_ref()) else { return Standing::Outside };
+        if lease.stage == Stage::HasTurn {
             return Standing::HasTurn;
-        };
-        lease.until.send_replace(until);
-        Standing::Behind(InTheWay::of(held[..at].iter().filter(|it| it.precedes(&held[at]))))
+        }
+        lease.last_until(until);
+        if lease.stage == Stage::First {
+            return Standing::First;
+        }
+        Standing::Behind(lease.advanced.subscribe())
     }
 
     /// Lets a client have its turn `until` then.
@@ -209,8 +245,8 @@ impl WaitQueues {
         let mut held = self.0.held.lock();
         let own = held.iter_mut().find(|held| held.is_of_client(shard, holder));
         if let Some(lease) = own.and_then(|own| own.lease.as_mut()) {
-            lease.has_turn = true;
-            lease.until.send_replace(until);
+            lease.stage = Stage::HasTurn;
+            lease.last_until(until);
         }
     }
 
@@ -282,8 +318,8 @@ impl WaitQueues {
             held.iter().take_while(|it| holder.is_none_or(|own| !it.is_of_client(shard, own)));
         let filters = |held: &Held| {
             let is_on = |reads: &Reads| reads.database == database && !reads.filters.is_empty();
-            let lease =
-                held.lease.as_ref().filter(|lease| lease.has_turn && held.shard == shard)?;
+            let has_turn = held.shard == shard && held.stage() == Some(Stage::HasTurn);
+            let lease = held.lease.as_ref().filter(|_| has_turn)?;
             let filters = lease.filters.clone().filter(|_| held.documents.iter().any(is_on))?;
             Some((filters, held.end.subscribe()))
         };
@@ -294,7 +330,7 @@ impl WaitQueues {
     pub(super) fn has_wide_turn(&self, (shard, database): (ShardId, DatabaseId)) -> bool {
         let is_wide = |held: &Held| {
             held.shard == shard
-                && held.lease.as_ref().is_some_and(|lease| lease.has_turn)
+                && held.stage() == Some(Stage::HasTurn)
                 && held.documents.iter().any(|it| it.database == database && it.is_wide())
         };
         self.count() > 0 && self.0.held.lock().iter().any(is_wide)
@@ -325,8 +361,46 @@ impl WaitQueues {
 
     fn remove(&self, is_over: &dyn Fn(&Held) -> bool) {
         let mut held = self.0.held.lock();
-        held.retain(|held| !is_over(held));
+        let ended: Vec<Held> = held.extract_if(.., |held| is_over(held)).collect();
         self.0.count.store(held.len(), Ordering::Relaxed);
+        for at in 0..held.len() {
+            if ended.iter().any(|ended| ended.precedes(&held[at])) {
+                advance(&mut held[..=at]);
+            }
+        }
+    }
+}
+
+/// Ends the wait of the last of these places, if it may pass all that have any of its documents.
+/// It then comes before them.
+fn advance(places: &mut [Held]) {
+    let Some((own, earlier)) = places.split_last_mut() else { return };
+    let may_pass = own.passes().is_some();
+    let lets_pass = |it: &Held| may_pass && it.passes().is_some_and(|count| count < MAX_PASSES);
+    if !matches!(own.stage(), Some(Stage::Waits { .. }))
+        || earlier.iter().any(|it| !lets_pass(it) && it.precedes(own))
+    {
+        return;
+    }
+
+    let mut first = earlier.len();
+    for (at, passed) in earlier.iter_mut().enumerate().filter(|(_, it)| it.precedes(own)) {
+        first = first.min(at);
+        if let Some(Lease { stage: Stage::Waits { passes }, .. }) = &mut passed.lease {
+            *passes += 1;
+        }
+    }
+    if let Some(lease) = &mut own.lease {
+        lease.stage = Stage::First;
+        lease.advanced.send_replace(());
+    }
+    places[first..].rotate_right(1);
+}
+
+impl Lease {
+    /// Sets its end. The task that ends it finds a later one by itself.
+    fn last_until(&self, until: Instant) {
+        self.until.send_if_modified(|end| until < std::mem::replace(end, until));
     }
 }
 
@@ -362,19 +436,14 @@ impl InTheWay {
             return timeout;
         }
         let begun = env.instant();
-        self.end_within(env, MAX_WAIT.min(timeout / 2)).await;
-        timeout.saturating_sub(env.instant().elapsed_since(begun))
-    }
-
-    /// Waits until the places have ended, but at most for `time`.
-    pub(super) async fn end_within(self, env: &Env, time: Duration) {
         let ended = async {
             // The newest ends last, so this is woken about once.
             for mut hold in self.0 {
                 let _ended = hold.changed().await;
             }
         };
-        let _in_time = Box::pin(env.timeout(time, ended)).await;
+        let _in_time = Box::pin(env.timeout(MAX_WAIT.min(timeout / 2), ended)).await;
+        timeout.saturating_sub(env.instant().elapsed_since(begun))
     }
 }
 

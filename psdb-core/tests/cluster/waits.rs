@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, try_join_all};
 use psdb_core::client::Retention;
 use psdb_core::worker::QueryBounds;
 use psdb_core::{Client, Cluster, Database, Error, Result};
@@ -129,6 +129,45 @@ async fn a_transaction_that_cannot_win_delays_no_other_documents() -> Result<()>
     let ((ended, _), slowest) = slowest_insertion(&cluster, "bob", with_rivals).await;
     assert!(matches!(ended, Err(Error::TransactionLimit { .. })), "{ended:?}");
     assert!(slowest < SHORT, "{slowest:?}");
+    Ok(())
+}
+
+/// Each transaction takes 100 ms, for two of ten documents. So at most five can run at once. In the
+/// order of their arrival it would be two.
+#[tokio::test(start_paused = true)]
+async fn transactions_with_free_documents_pass_others_and_none_starves() -> Result<()> {
+    const WRITERS: u64 = 40;
+    const ROUNDS: u64 = 5;
+    const TIME: Duration = Duration::from_millis(100);
+    let cluster = Cluster::memory().await?;
+    let (env, client) = (cluster.env(), cluster.client());
+    let accounts = client.create_database("accounts").await?;
+    accounts.insert_all((0..10).map(|n| json!({"_id": n.to_string(), "n": 0}))).await?;
+
+    let write = async |writer: u64| -> Result<Duration> {
+        let mut slowest = Duration::ZERO;
+        for round in 0..ROUNDS {
+            let pair = (writer * ROUNDS + round) * 37 % 90;
+            let ids = [pair / 9, (pair / 9 + 1 + pair % 9) % 10].map(|n| n.to_string().into());
+            let began = env.instant();
+            let counted = client.transaction(async |tx| {
+                for id in &ids {
+                    accounts.within(&tx).update_one(id, "lambda d: {'n': d['n'] + 1}").await?;
+                }
+                env.sleep(TIME).await;
+                Ok(())
+            });
+            counted.await?;
+            slowest = slowest.max(env.instant().elapsed_since(began));
+        }
+        Ok(slowest)
+    };
+    let began = env.instant();
+    let slowest = try_join_all((0..WRITERS).map(write)).await?.into_iter().max();
+    let took = env.instant().elapsed_since(began);
+
+    assert!(took < TIME * (WRITERS * ROUNDS / 3) as u32, "{took:?}");
+    assert!(slowest < Some(TIME * WRITERS as u32), "{slowest:?}");
     Ok(())
 }
 

@@ -51,10 +51,11 @@ impl Transactions {
             match self.wait_queues.standing(client, end_of_wait + GRACE) {
                 // Without a place in the wait queue, its caller only has to try more often.
                 Standing::HasTurn | Standing::Outside => return Ok(TransactionResponse::Done),
-                Standing::Behind(others) if others.is_empty() => break,
-                Standing::Behind(others) if !left.is_zero() => others.end_within(env, left).await,
+                Standing::Behind(mut advanced) if !left.is_zero() => {
+                    let _or_ended = env.timeout(left, advanced.changed()).await;
+                }
                 Standing::Behind(_) if asks_again => return Ok(TransactionResponse::Queued),
-                Standing::Behind(_) => break,
+                Standing::First | Standing::Behind(_) => break,
             }
         }
 
