@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 use super::long_poll::ReplicaAnswer;
 use super::router::RouterCore;
 use crate::codec::frame;
-use crate::env::Instant;
+use crate::env::{Instant, task};
 use crate::protocol::{LogReport, Lookup, Lookups, Reply, ShardRequest, ShardResponse, TermReport};
 use crate::sorted::SortedMap;
 use crate::transport::Service;
@@ -131,13 +131,18 @@ pub(super) async fn run(
     let shards: Vec<ShardId> = round.shards.keys().copied().collect();
     let request =
         if round.asks_majority { ShardRequest::ReplicaLookups } else { ShardRequest::Lookups };
-    let mut replies = FuturesUnordered::new();
+    let (mut replies, has_several) = (FuturesUnordered::new(), round.workers.len() > 1);
     for (number, worker) in round.workers.iter_mut().enumerate() {
         let lookups = std::mem::take(&mut worker.lookups);
         let body = frame::encode(&request(Lookups { database, shards: shards.clone(), lookups }));
         let to = worker.address.clone();
         let group = GroupId::of_shard(worker.shard);
+        let is_own = has_several && router.own_node.get() == Some(&to);
         replies.push(async move {
+            // This node answers on this thread. So the other requests have to leave first.
+            if is_own {
+                task::yield_now().await;
+            }
             (number, reply_of(router.ask_node(&to, Service::Shard, group, &body, timeout).await))
         });
     }
