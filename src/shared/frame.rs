@@ -17,6 +17,9 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use crate::proto::internal as proto;
 use crate::transport::MESSAGE_LIMIT_BYTES;
 
+/// A frame with a body of this size fits into the buffers of both ends.
+pub(super) const SMALL_BYTES: usize = 4 << 10;
+
 /// The first frame of the owner.
 #[derive(Clone, prost::Message)]
 pub(super) struct Greeting {
@@ -53,6 +56,11 @@ pub(super) fn split(stream: UnixStream) -> (FrameReader, FrameWriter) {
 }
 
 impl FrameReader {
+    /// Whether more has arrived than the frames that were read.
+    pub(super) fn has_more(&self) -> bool {
+        !self.0.buffer().is_empty()
+    }
+
     /// Reads a frame. If this is cancelled, the stream cannot be read any more.
     pub(super) async fn read<T: prost::Message + Default>(&mut self) -> io::Result<T> {
         let length = self.0.read_u32_le().await? as usize;
@@ -73,6 +81,12 @@ impl FrameWriter {
         self.0.write_all(&bytes).await
     }
 
+    /// Whether all frames have reached the socket.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.0.buffer().is_empty()
+    }
+
+    /// If this is cancelled, the next call continues it.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         self.0.flush().await
     }

@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use psdb_core::env::{sleep, timeout};
 use psdb_core::transport::{Message, Service, Transport};
 use psdb_core::{Address, GroupId};
@@ -108,7 +109,8 @@ async fn receive(
         let replies = if is_poll { &pages } else { &replies };
 
         let (cluster, replies, answers) = (cluster.clone(), replies.clone(), answers.clone());
-        under_way.spawn(async move {
+        let begins_here = message.body.len() <= frame::SMALL_BYTES && !reader.has_more();
+        let mut answering = Box::pin(async move {
             let id = message.id;
             let (result, reply_share) = if is_refused {
                 (reply::Result::Refused("too many feeds of this process wait".into()), None)
@@ -119,6 +121,10 @@ async fn receive(
             let answer = ReplyFrame { reply, finishes: cluster.finishes().unwrap_or(0) };
             let _disconnected = answers.send(Unsent { answer, _shares: (share, reply_share) });
         });
+        // A read is answered without waiting. A task for it would wake another thread.
+        if !begins_here || (&mut answering).now_or_never().is_none() {
+            under_way.spawn(answering);
+        }
         while under_way.try_join_next().is_some() {}
     }
 }

@@ -166,7 +166,7 @@ impl Connection {
     }
 
     async fn call_in_batch(&self, to: &Address, message: Message) -> Result<Bytes, TransportError> {
-        call_in_batch(&self.0.env, &self.0.pending, &self.0.queue, to, message).await
+        call_in_batch(&self.0.env, &self.0.pending, (&self.0.queue, Some), to, message).await
     }
 
     async fn call_alone(&self, to: &Address, message: Message) -> Result<Bytes, TransportError> {
@@ -200,11 +200,12 @@ impl Connection {
     }
 }
 
-/// Puts a message into the queue of a connection, and waits for its reply.
+/// Puts a message into the queue of a connection, unless `send_at_once` takes it. Waits for its
+/// reply.
 pub(crate) async fn call_in_batch(
     env: &Env,
     pending: &Pending,
-    queue: &mpsc::Sender<Outgoing>,
+    (queue, send_at_once): (&mpsc::Sender<Outgoing>, impl FnOnce(Outgoing) -> Option<Outgoing>),
     to: &Address,
     message: Message,
 ) -> Result<Bytes, TransportError> {
@@ -214,10 +215,12 @@ pub(crate) async fn call_in_batch(
     let since = env.instant();
     let mut call = pending.wait().ok_or_else(|| not_sent("the connection has just ended"))?;
     let outgoing = Outgoing { message: encode(call.id, to, message), since };
-    match env.timeout(timeout, queue.send(outgoing)).await {
-        Ok(Ok(())) => {}
-        Ok(Err(_closed)) => return Err(not_sent("the connection has just ended")),
-        Err(_elapsed) => return Err(not_sent("too many messages wait for this connection")),
+    if let Some(outgoing) = send_at_once(outgoing) {
+        match env.timeout(timeout, queue.send(outgoing)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_closed)) => return Err(not_sent("the connection has just ended")),
+            Err(_elapsed) => return Err(not_sent("too many messages wait for this connection")),
+        }
     }
 
     let left = timeout.saturating_sub(env.instant().elapsed_since(since));

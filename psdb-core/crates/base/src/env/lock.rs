@@ -88,6 +88,7 @@ order_of_locks! {
     SeedFailures: "Why the seeds of a client did not answer.",
     SeedNodes: "Which node answers at which seed of a client.",
     Links: "The connections of a dialler.",
+    IdleSocket: "The socket to the owner of a directory, while no message waits for it.",
     WaitingCalls: "The calls that wait for a reply on one stream.",
     AddressBook: "The nodes that a process knows.",
     DatabaseNames: "The names of databases, as a server knows them.",
