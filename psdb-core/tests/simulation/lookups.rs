@@ -14,7 +14,10 @@ use crate::{Setting, assert_no_mistake, number};
 const NAME: &str = "lookups";
 /// Enough that a client is busy when it reads all of them.
 const DOCUMENTS: usize = 6;
-const READERS: usize = 4;
+/// How many readers keep their client, and how many renew it.
+const READERS: usize = 3;
+/// With fewer leaders, a client would never ask a majority in their place.
+pub(crate) const SHARDS: u32 = 3;
 
 /// The newest version of each document that a client has seen.
 #[derive(Default)]
@@ -36,13 +39,16 @@ fn id(document: usize) -> DocumentId {
 
 /// Creates the database, and starts the clients.
 pub(crate) async fn start(setting: &Setting) -> Vec<Task<()>> {
-    let database = setting.cluster.client().create_database(NAME).index("kind").shards(2).await;
+    let database =
+        setting.cluster.client().create_database(NAME).index("kind").shards(SHARDS).await;
     let documents = (0..DOCUMENTS).map(|n| json!({"_id": id(n).as_str(), "n": n, "kind": "item"}));
     database.expect("creates").insert_all(documents).await.expect("inserts");
 
     let known = Arc::new(Known::default());
     let mut tasks = vec![setting.world.spawn(write(setting.clone(), known.clone()))];
-    tasks.extend((0..READERS).map(|_| setting.world.spawn(read(setting.clone(), known.clone()))));
+    for renews in [false, true].repeat(READERS) {
+        tasks.push(setting.world.spawn(read(setting.clone(), known.clone(), renews)));
+    }
     tasks
 }
 
@@ -59,9 +65,13 @@ async fn write(setting: Setting, known: Arc<Known>) {
     }
 }
 
-async fn read(setting: Setting, known: Arc<Known>) {
-    let database = setting.new_client().database(NAME);
+async fn read(setting: Setting, known: Arc<Known>, renews: bool) {
+    let mut database = setting.new_client().database(NAME);
     while !setting.is_over() {
+        // After a miss a client asks the leaders for a long time. A new one asks a majority again.
+        if renews && setting.world.random_below(6) == 0 {
+            database = setting.new_client().database(NAME);
+        }
         let before = known.now();
         let by_index = setting.world.random_below(3) > 0;
         let found = if by_index { find_all(&database).await } else { get_all(&database).await };

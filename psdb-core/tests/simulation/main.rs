@@ -184,7 +184,7 @@ fn short_logs() -> RaftConfig {
 
 /// One seed: clients of several kinds, and faults.
 pub(crate) async fn mixed_workload(world: World) {
-    let builder = world.cluster().masters(3).workers(3).replicas(3).shards(2);
+    let builder = world.cluster().masters(3).workers(3).replicas(3);
     // With short logs, replicas that were down get snapshots. With a small cache, pages are read
     // from the disks.
     let has_short_logs = world.random_below(2) == 0;
@@ -197,6 +197,8 @@ pub(crate) async fn mixed_workload(world: World) {
     let scrub_pause = Duration::from_secs(1 << world.random_below(6));
     // Each scrub takes a checkpoint, and long logs should stay long.
     let builder = builder.scrub_pause(if has_short_logs { scrub_pause } else { 8 * scrub_pause });
+    let has_lookups = world.random_below(3) == 0;
+    let builder = builder.shards(if has_lookups { lookups::SHARDS } else { 2 });
 
     // This waits until all groups have the newest level, whose promises the parts check.
     let cluster = builder.start().await.expect("starts without faults");
@@ -210,7 +212,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let [has_registers, has_ledgers, has_documents, has_queries, has_holders, has_catalog, changes] =
         [(); 7].map(|()| world.random_below(2) == 0);
     let has_races = world.random_below(2) == 0;
-    let [has_claims, has_sweeps, has_lookups] = [(); 3].map(|()| world.random_below(3) == 0);
+    let [has_claims, has_sweeps] = [(); 2].map(|()| world.random_below(3) == 0);
     let others = [has_ledgers, has_documents, has_races, has_queries, has_holders, has_catalog];
     let nothing_else = !others.contains(&true);
 
