@@ -95,7 +95,7 @@ async fn measure(options: &Options, people: People) -> Figures {
         }
     }
 
-    // The bytes are those of the process. PSDB comes last, because it also writes between calls.
+    // The bytes are those of the disk. PSDB comes last, because it also writes between calls.
     let count = WRITES_PER_CHECKPOINT * options.rounds().min(MOST_CHECKPOINTS) as u64;
     for engine in engines.iter().rev() {
         for &(row, first) in &durable_rows {

@@ -213,7 +213,7 @@ impl Master {
         Master::start_with(options, Deployment::Cluster, env, directory, home, transport).await
     }
 
-    /// As [`Master::start`], with a rule for the shards of new databases.
+    /// As [`Master::start`], for a cluster or for an embedded database.
     ///
     /// Not an `async fn`, which every program that calls it would compile again, with the engine.
     #[inline(never)]

@@ -319,7 +319,7 @@ pub async fn hold_directory(env: &Env, path: &Path) -> Result<Env> {
     env.blocking(hold).await
 }
 
-/// Locks the directory, checks that `node` may use it, and counts this start.
+/// Locks the directory, checks that `node` may use it, and counts this start if that is needed.
 fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opened> {
     let disk = env.disk();
     let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
@@ -354,6 +354,7 @@ fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opene
         },
     };
 
+    // On a full disk the identity is still written, because that frees the reserved space.
     let is_open_again = kind == DirectoryKind::Embedded && identity.cluster.is_some();
     if is_open_again && !is_exhausted(&**disk, path) {
         return Ok((lock, identity));
