@@ -14,8 +14,8 @@
 //!
 //! On a fast disk these switches take half as long as the sync. So a *brief* batch is written
 //! without them: steps 2 to 4 run on the thread that its caller has lent (`env::lending`). A batch
-//! is brief if it is small and the last syncs were fast. So a disk that stalls blocks that thread
-//! once, and not again until some syncs in a row have been fast.
+//! is brief if it is small and the last syncs were fast on average. So a disk that stalls blocks
+//! that thread once, and not again until some syncs in a row have been fast.
 //!
 //! Invariants:
 //! 1. A caller is answered only after its batch is durable.
@@ -59,10 +59,10 @@ const CLOSED_BYTES: u64 = 16 << 10;
 const SEGMENTS_IN_RESERVE: u64 = 16;
 /// The most bytes of a brief batch.
 const BRIEF_BYTES: usize = 16 << 10;
-/// How long a fast sync takes at most.
-const FAST_SYNC: Duration = Duration::from_micros(500);
-/// After how many fast syncs in a row the next one is expected to be fast.
-const FAST_SERIES: u32 = 4;
+/// How long the syncs of a fast disk take at most, on average.
+const FAST_SYNC: Duration = Duration::from_millis(1);
+/// A slower sync counts as this long, so that the average forgets a stall after a few fast ones.
+const STALL: Duration = Duration::from_millis(8);
 /// Batches of this size get no zeros ahead of them: these would take longer than they save.
 const BULK_BYTES: usize = 128 << 10;
 /// The most zeros that the spare gets after one batch, when it has to catch up.
@@ -85,8 +85,8 @@ pub(super) struct Writer {
     spare: Preallocator,
     /// Up to where the segment has zeros; `None` if it is to get no more.
     prepared: Option<u64>,
-    /// How many batches in a row were synced within [`FAST_SYNC`].
-    fast_syncs: u32,
+    /// The moving average of the times of syncs.
+    usual_sync: Duration,
     /// The moving average of the sizes of batches.
     usual_bytes: usize,
     /// The room on the disk before the last batch.
@@ -204,7 +204,7 @@ impl Writer {
             end_mark: None,
             spare,
             prepared,
-            fast_syncs: 0,
+            usual_sync: 2 * FAST_SYNC,
             usual_bytes: 0,
             room: DiskRoom::ENDLESS,
             _lock: lock,
@@ -255,7 +255,7 @@ impl Writer {
         batch.iter().any(|submission| submission.has_lender)
             // Only `Env::blocking` simulates the delay of a disk.
             && self.env.disk().latency().is_zero()
-            && self.fast_syncs >= FAST_SERIES
+            && self.usual_sync <= FAST_SYNC
             && bytes <= BRIEF_BYTES
             && self.segment.len + (HEADER_BYTES + bytes) as u64 <= self.capacity(0)
     }
@@ -371,8 +371,8 @@ impl Writer {
         self.usual_bytes = (3 * self.usual_bytes + bytes.len()) / 4;
         let began = self.env.instant();
         self.segment.append(bytes)?;
-        let was_fast = self.env.instant().elapsed_since(began) <= FAST_SYNC;
-        self.fast_syncs = if was_fast { self.fast_syncs.saturating_add(1) } else { 0 };
+        let took = self.env.instant().elapsed_since(began);
+        self.usual_sync = (3 * self.usual_sync + took.min(STALL)) / 4;
         self.chain = chain;
         let end = EndMark { segment: self.segment.number, sequence: chain.sequence };
         end.write(&**self.env.disk(), &self.dir, &mut self.end_mark)?;
