@@ -123,7 +123,10 @@ impl Health {
             }
         }
 
-        if record.last_load_report.is_none_or(|at| now.elapsed_since(at) >= LOAD_REPORT_INTERVAL) {
+        // The first report waits too, so that an opening that only reads writes nothing.
+        if now.elapsed_since(record.last_load_report.unwrap_or(leading_since))
+            >= LOAD_REPORT_INTERVAL
+        {
             record.last_load_report = Some(now);
             for (node, last) in &record.heartbeats {
                 let known = metadata.worker(*node);
