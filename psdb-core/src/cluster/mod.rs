@@ -283,7 +283,11 @@ impl Cluster {
         check_unused(&nodes, name, node.address())?;
         let started = node.start(&self.0.settings, &self.0.network).await;
         nodes.insert(name.to_owned(), node);
-        started
+        started?;
+        for node in nodes.values_mut() {
+            node.admit_peers(&self.0.settings, &self.0.network).await?;
+        }
+        Ok(())
     }
 
     /// Stops every node cleanly and seals its log. Later requests of clients fail at once.

@@ -112,6 +112,8 @@ pub(super) struct Node {
     traits: WorkerTraits,
     /// Whether its master joins an existing cluster.
     joins: bool,
+    /// Whether it is embedded, and no other node was added since.
+    is_solo: bool,
     running: Option<Running>,
 }
 
@@ -249,6 +251,7 @@ impl Node {
             disk,
             traits: WorkerTraits::default(),
             joins: false,
+            is_solo: role == NodeRole::Both,
             running: None,
         }
     }
@@ -383,6 +386,7 @@ impl Node {
         let cache = settings.cache.clone();
         let env = directory.env().clone();
         let home = LogHome::open_with(&env, &self.directory, options, cache).await?;
+        let home = home.with_solo(self.is_solo);
         home.repairs().set_scrub_pause(settings.scrub_pause);
         let transport = network.transport(self.address.clone());
         let mut handler = NodeHandler::default();
@@ -431,6 +435,19 @@ impl Node {
             handler.worker = Some(worker);
         }
         Ok((Arc::new(handler), home))
+    }
+
+    /// Lets the groups of an embedded node have other members. It has to start again for that.
+    pub(super) async fn admit_peers(
+        &mut self,
+        settings: &ClusterSettings,
+        network: &Network,
+    ) -> Result<()> {
+        if std::mem::take(&mut self.is_solo) && self.running.is_some() {
+            self.stop(network).await?;
+            self.start(settings, network).await?;
+        }
+        Ok(())
     }
 
     /// Stops the node cleanly and seals its log.

@@ -17,10 +17,11 @@
 //! | part | job |
 //! |---|---|
 //! | `config`, `notifier` | settings; waking readers |
-//! | `engine` | the Raft library with PSDB's types, and the status of a replica |
+//! | `engine` | the Raft library with PSDB's types, and the handle and status of an engine |
 //! | `log` | the entries of a group in the WAL |
 //! | `state` | applies entries, takes checkpoints, keeps sessions and the level |
 //! | `network` | the messages between replicas, and how they are sent |
+//! | `solo` | the engine of a group with one member, in an embedded database |
 //! | `proposer` | batches proposals into entries |
 //! | `home` | the log and the page files of a process |
 //! | `peers` | what replicas ask each other: after a restart, and as a leader |
@@ -49,6 +50,7 @@ mod offline;
 mod peers;
 mod proposer;
 mod repair;
+mod solo;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -29,7 +29,7 @@ use crate::env::{Env, Instant, Task, lending, task};
 use crate::protocol::TransactionLock;
 use crate::raft::config::RaftConfig;
 use crate::raft::engine::members::{group_name, leads};
-use crate::raft::engine::{Answer, Batch, LogId, Raft, Request};
+use crate::raft::engine::{Answer, Answers, Batch, LogId, Raft, Request};
 use crate::raft::state::applier::Applier;
 use crate::raft::state::level::GroupCommand;
 use crate::transport::BoxFuture;
@@ -386,13 +386,16 @@ async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<Wai
 
     let count = requests.len();
     let entry = Batch { time, requests: Arc::from(requests) };
-    let limit = (deadline, deadline.elapsed_since(now));
-    let written = quorum.wait(limit, raft.client_write(entry)).await;
+    let written = match raft.library() {
+        Some(_) => quorum.wait((deadline, deadline.elapsed_since(now)), raft.write(entry)).await,
+        // The entry waits only for the disk, and this task has to apply it.
+        None => Ok(raft.write(entry).await),
+    };
 
     let failed = match written {
-        Ok(Ok(response)) if response.data.0.len() == count => {
-            let log_id = Some(response.log_id);
-            let mut answers = response.data.0.into_iter().skip(usize::from(jump.is_some()));
+        Ok(Ok((log_id, Answers(answers)))) if answers.len() == count => {
+            let log_id = Some(log_id);
+            let mut answers = answers.into_iter().skip(usize::from(jump.is_some()));
             for (caller, requests) in callers {
                 let answers = answers.by_ref().take(requests).collect();
                 let _gave_up = caller.send(Ok(Written { log_id, answers }));
@@ -400,11 +403,11 @@ async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<Wai
             return;
         }
         // This replica has halted, and the others apply the entry.
-        Ok(Ok(response)) if response.data.0.is_empty() => stopped(*group, Outcome::Unknown),
-        Ok(Ok(response)) => Error::Internal {
+        Ok(Ok((_, Answers(answers)))) if answers.is_empty() => stopped(*group, Outcome::Unknown),
+        Ok(Ok((_, Answers(answers)))) => Error::Internal {
             reason: format!(
                 "{} answers came for {} requests of {}",
-                response.data.0.len(),
+                answers.len(),
                 count,
                 group_name(*group)
             ),

@@ -56,6 +56,7 @@ const INNER_LAYERS: &[InnerLayers<'_>] = &[
             ("log", 2),
             ("state", 3),
             ("network", 4),
+            ("solo", 4),
             ("proposer", 4),
             ("home", 5),
             ("peers", 6),

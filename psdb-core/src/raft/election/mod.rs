@@ -194,7 +194,7 @@ impl Elections {
             });
         }
         self.contact.note_vote();
-        self.raft.trigger().elect().await.map_err(|fatal| internal(self.group, &fatal))
+        self.raft.elect().await.map_err(|fatal| internal(self.group, &fatal))
     }
 
     fn abstains(&self) -> bool {

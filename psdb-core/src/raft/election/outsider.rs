@@ -86,8 +86,7 @@ impl Elections {
         if !self.raft.vote(request.clone()).await.is_ok_and(|own| own.vote_granted) {
             return false;
         }
-        let newest = self.raft.with_raft_state(|it| *it.membership_state.effective().log_id());
-        newest.await.is_ok_and(|newest| newest == *members.log_id())
+        self.raft.members().await.is_ok_and(|(newest, _)| newest.log_id() == members.log_id())
             && self.last() == request.last_log_id
     }
 

@@ -17,8 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::Raft;
-use super::members::leads;
+use openraft::ServerState;
+
+use super::Library;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Task};
 use crate::sorted::SortedMap;
@@ -39,7 +40,7 @@ struct IntervalGroups {
     _task: Task<()>,
 }
 
-type Members = Arc<Mutex<SortedMap<u64, Raft>, rank::BeatMembers>>;
+type Members = Arc<Mutex<SortedMap<u64, Library>, rank::BeatMembers>>;
 
 /// The heartbeats of one group. They end when this is dropped.
 pub(crate) struct Heartbeats {
@@ -50,7 +51,7 @@ pub(crate) struct Heartbeats {
 
 impl HeartbeatTimer {
     /// Makes `raft` send a heartbeat every `interval` while it leads.
-    pub(crate) fn join(&self, env: &Env, interval: Duration, raft: Raft) -> Heartbeats {
+    pub(crate) fn join(&self, env: &Env, interval: Duration, raft: Library) -> Heartbeats {
         let number = self.0.last.fetch_add(1, Ordering::Relaxed);
         let mut intervals = self.0.intervals.lock();
         let groups = intervals.entry(interval).or_insert_with(|| {
@@ -90,9 +91,9 @@ impl Drop for Heartbeats {
 async fn send_heartbeats(env: Env, interval: Duration, members: Members) {
     loop {
         env.sleep(interval).await;
-        let all: Vec<Raft> = members.lock().values().cloned().collect();
+        let all: Vec<Library> = members.lock().values().cloned().collect();
         for raft in all {
-            if leads(&raft) {
+            if raft.metrics().borrow().state == ServerState::Leader {
                 // An error means that the engine has just stopped.
                 let _stopped = raft.trigger().heartbeat().await;
             }

@@ -17,15 +17,14 @@ pub(crate) fn group_name(group: GroupId) -> String {
 
 /// Returns the address of the group's leader, if this replica knows it.
 pub(crate) fn known_leader(raft: &Raft) -> Option<Address> {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow();
+    let metrics = raft.metrics.borrow();
     let leader = metrics.current_leader?;
     let member = metrics.membership_config.membership().get_node(&leader)?;
     Some(member.address())
 }
 
 pub(crate) fn leads(raft: &Raft) -> bool {
-    raft.metrics().borrow().state == ServerState::Leader
+    raft.metrics.borrow().state == ServerState::Leader
 }
 
 /// How many entries a new member may lack at most when it gets its vote, or the lead.

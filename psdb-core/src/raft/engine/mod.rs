@@ -6,6 +6,7 @@
 //!
 //! **See also:** `state::replica`, which decodes the commands for its state machine.
 
+pub(super) mod handle;
 pub(super) mod heartbeats;
 pub(super) mod members;
 pub(super) mod role_watch;
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Address, NodeId, RequestId, Timestamp};
+pub(crate) use handle::Raft;
 use runtime::SeededRuntime;
 use snapshot_file::SnapshotBody;
 
@@ -104,7 +106,10 @@ openraft::declare_raft_types!(
         AsyncRuntime = SeededRuntime,
 );
 
-pub(crate) type Raft = openraft::Raft<Engine>;
+pub(crate) type Library = openraft::Raft<Engine>;
+pub(crate) type Metrics = openraft::RaftMetrics<NodeId, Member>;
+pub(crate) type Roles = openraft::metrics::RaftServerMetrics<NodeId, Member>;
+pub(crate) type Fatal = openraft::error::Fatal<NodeId>;
 pub(crate) type Entry = openraft::Entry<Engine>;
 pub(crate) type LogId = openraft::LogId<NodeId>;
 pub(crate) type Vote = openraft::Vote<NodeId>;

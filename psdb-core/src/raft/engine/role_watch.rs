@@ -9,13 +9,10 @@
 use std::sync::Arc;
 
 use openraft::ServerState;
-use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
 
-use super::{Member, Membership, Raft};
+use super::{Membership, Raft, Roles};
 use crate::types::NodeId;
-
-type Metrics = RaftServerMetrics<NodeId, Member>;
 
 /// The part of a replica's status that rarely changes.
 pub(crate) struct RoleStatus {
@@ -28,7 +25,7 @@ pub(crate) struct RoleStatus {
 }
 
 impl RoleStatus {
-    fn of(metrics: &Metrics) -> RoleStatus {
+    fn of(metrics: &Roles) -> RoleStatus {
         RoleStatus {
             leads: metrics.state == ServerState::Leader,
             is_candidate: metrics.state == ServerState::Candidate,
@@ -40,11 +37,11 @@ impl RoleStatus {
 }
 
 /// Watches one replica.
-pub(crate) struct RoleWatch(watch::Receiver<Metrics>);
+pub(crate) struct RoleWatch(watch::Receiver<Roles>);
 
 impl RoleWatch {
     pub(crate) fn new(raft: &Raft) -> RoleWatch {
-        RoleWatch(raft.server_metrics())
+        RoleWatch(raft.roles.clone())
     }
 
     pub(crate) fn now(&self) -> RoleStatus {

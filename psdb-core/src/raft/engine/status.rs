@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use openraft::ServerState;
 use openraft::error::Fatal;
-use openraft::{RaftMetrics, ServerState};
 use tokio::sync::watch;
 
 use super::role_watch::RoleWatch;
-use super::{Member, Raft};
+use super::{Member, Metrics, Raft};
 use crate::sorted::Gather as _;
 use crate::types::{Address, LogIndex, NodeId, Term};
 
@@ -53,8 +53,6 @@ pub struct GroupStatus {
     /// Why the engine has stopped, if it has.
     pub failure: Option<String>,
 }
-
-type Metrics = RaftMetrics<NodeId, Member>;
 
 impl GroupStatus {
     pub(crate) fn of(metrics: &Metrics) -> GroupStatus {

@@ -175,8 +175,14 @@ impl Parts {
             let wanted = members.iter().map(|(node, at)| (*node, Member::new(at))).gather();
             let (step, behind) = self.plan_step(&wanted).await?;
 
-            let raft = &self.raft;
             let done = step == Step::Done;
+            if done {
+                return Ok(Reconfigured { done, behind });
+            }
+            let raft = self.raft.library().ok_or_else(|| Error::NotReady {
+                what: format!("changing the members of {}", group_name(self.options.group)),
+                reason: "it belongs to an embedded database".into(),
+            })?;
             let changes_voters = matches!(step, Step::ChangeVoters(_));
             if (changes_voters || step == Step::HandOver)
                 && let Some(missing) = self.missing_for_majority(members, timeout).await
@@ -270,13 +276,8 @@ impl Parts {
         if !leads(&self.raft) {
             return Err(ProposeError::NotLeader(known_leader(&self.raft)));
         }
-        let state = self.raft.with_raft_state(|state| {
-            let membership = &state.membership_state;
-            let committed = membership.committed().log_id() == membership.effective().log_id();
-            let effective = membership.effective();
-            (Membership::new(*effective.log_id(), effective.membership().clone()), committed)
-        });
-        let (membership, committed) = state.await.map_err(|fatal| self.unknown_outcome(&fatal))?;
+        let members = self.raft.members().await;
+        let (membership, committed) = members.map_err(|fatal| self.unknown_outcome(&fatal))?;
         let status = GroupStatus::of(&self.raft.metrics().borrow());
         let is_new = |node| wanted.contains_key(node) && !status.voters.contains_key(node);
         let mut matched = status.matched.iter();

@@ -34,7 +34,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::error::{InitializeError, RaftError};
 
 use crate::codec::frame;
 use crate::env::{Env, Task};
@@ -132,7 +131,7 @@ struct Parts {
     disk_space_task: DiskSpaceTask,
     /// Whether it is being shut down.
     is_stopping: AtomicBool,
-    _owned: (Heartbeats, [Task<()>; 5]),
+    _owned: (Option<Heartbeats>, [Task<()>; 5]),
 }
 
 impl<S: StateMachine> Clone for Group<S> {
@@ -587,14 +586,11 @@ impl Parts {
             let members: BTreeMap<_, _> =
                 members.iter().map(|(node, address)| (*node, Member::new(address))).gather();
             let is_alone = members.len() == 1;
-            match self.raft.initialize(members).await {
-                Ok(()) if is_alone => {
-                    until_elected(&self.raft).await;
-                    Ok(())
-                }
-                Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-                Err(error) => Err(internal(self.options.group, &error)),
+            self.raft.found(members).await.map_err(|error| internal(self.options.group, &error))?;
+            if is_alone {
+                until_elected(&self.raft).await;
             }
+            Ok(())
         })
     }
 
@@ -700,18 +696,14 @@ impl Parts {
 
     fn snapshot(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            self.raft
-                .trigger()
-                .snapshot()
-                .await
-                .map_err(|fatal| internal(self.options.group, &fatal))
+            self.raft.checkpoint().await.map_err(|fatal| internal(self.options.group, &fatal))
         })
     }
 
     fn stop(&self, with_checkpoint: bool) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.is_stopping.store(true, Ordering::Release);
-            if let Err(error) = self.raft.shutdown().await {
+            if let Err(error) = self.raft.stop().await {
                 tracing::error!(group = %self.options.group, %error, "a Raft engine did not stop cleanly");
             }
             if let Err(error) = self.applier.close(with_checkpoint).await {

@@ -22,7 +22,7 @@ use super::{Group, Parts};
 use crate::raft::config::{GroupOptions, RaftConfig};
 use crate::raft::election::{ENGINE_LEASE, Elections, until_elected};
 use crate::raft::engine::members::{group_name, internal};
-use crate::raft::engine::{Membership, Raft};
+use crate::raft::engine::{Library, Membership, Raft};
 use crate::raft::home::{LogHome, StartingLog, begins_after, links};
 use crate::raft::log::store::{LogBounds, LogStore};
 use crate::raft::network::Links;
@@ -32,6 +32,7 @@ use crate::raft::peers::upgrade::LevelUpgrade;
 use crate::raft::peers::{PeerStatuses, Peers};
 use crate::raft::proposer::{Gate, Proposer};
 use crate::raft::repair::Repair;
+use crate::raft::solo;
 use crate::raft::state::applier::Applier;
 use crate::raft::state::compactor::compact_when_roomy;
 use crate::raft::state::machine::MachineKind;
@@ -89,26 +90,32 @@ fn start(
         let end = log.last_index();
         let is_only_voter =
             past.is_none() && members_of(&log, &applier).voter_ids().eq([options.node]);
-        let engine = Arc::new(engine_config(group, config)?);
-        let raft = Raft::new(options.node, engine, links.clone(), log.clone(), applier.clone());
-        let raft = raft.await;
+        let is_solo = home.is_solo()
+            && members_of(&log, &applier).nodes().all(|(node, _)| *node == options.node);
+        let raft = if is_solo {
+            solo::start(&options, log.clone(), applier.clone()).await
+        } else {
+            let engine = Arc::new(engine_config(group, config)?);
+            let (node, links) = (options.node, links.clone());
+            Library::new(node, engine, links, log.clone(), applier.clone()).await.map(Raft::from)
+        };
         // The engine replays the log before it writes to it, and may find a damaged page then.
         if let (Err(_), Some(damage @ Error::Corrupt { .. })) = (&raft, applier.failure()) {
             return Err(damage);
         }
         recovered.engine_runs();
-        let raft =
-            raft.map_err(|fatal| applier.failure().unwrap_or_else(|| internal(group, &fatal)))?;
+        let failure = |fatal| applier.failure().unwrap_or_else(|| internal(group, &fatal));
+        let raft = raft.map_err(failure)?;
 
         if applier.entries_since_checkpoint() >= config.snapshot_after {
             // The engine counts entries only from now on. Without this checkpoint, each of several
             // crashes would leave more entries to replay.
-            raft.trigger().snapshot().await.map_err(|fatal| internal(group, &fatal))?;
+            raft.checkpoint().await.map_err(failure)?;
         }
         if is_only_voter {
             // A replica that has led goes on in its term. Otherwise there is no leader to wait for.
-            if !log.has_led(options.node) {
-                raft.trigger().elect().await.map_err(|fatal| internal(group, &fatal))?;
+            if is_solo || !log.has_led(options.node) {
+                raft.elect().await.map_err(failure)?;
             }
             until_elected(&raft).await;
         }
@@ -172,7 +179,9 @@ fn run(
         ReadBarrier::start(env, group, raft.clone(), (log.clone(), end), config, gate.clone());
 
     // Elections, and the upkeep of the log and of the page file.
-    let heartbeats = home.heartbeat_timer().join(env, config.heartbeat, raft.clone());
+    let join =
+        |library: &Library| home.heartbeat_timer().join(env, config.heartbeat, library.clone());
+    let heartbeats = raft.library().map(join);
     let engine = (raft.clone(), log.clone(), links.clone());
     let (elections, campaigns) =
         Elections::start(&options, engine, probation.clone(), gate, has_led);
@@ -226,7 +235,7 @@ fn run(
 async fn checkpoint_when_due(applier: Applier, raft: Raft) {
     loop {
         applier.checkpoint_due().await;
-        if raft.trigger().snapshot().await.is_err() {
+        if raft.checkpoint().await.is_err() {
             return;
         }
     }

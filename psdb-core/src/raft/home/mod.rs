@@ -93,6 +93,7 @@ pub struct LogHome {
     /// Whether the directory has the note [`LOST_REPLICAS_NOTE`].
     has_lost_replicas: Arc<AtomicBool>,
     log_scrub: Arc<OnceLock<Task<()>>>,
+    is_solo: bool,
 }
 
 /// A replica that this node has.
@@ -181,6 +182,7 @@ impl LogHome {
             addresses: Addresses::default(),
             repairs: Repairs::default(),
             log_scrub: Arc::default(),
+            is_solo: false,
             has_lost_replicas: Arc::new(env.disk().exists(&dir.join(LOST_REPLICAS_NOTE)).into()),
         };
 
@@ -439,6 +441,16 @@ impl LogHome {
             group,
             cache: self.cache.clone(),
         }
+    }
+
+    /// The same home. If `is_solo`, its groups with one member get no others while they run, and
+    /// so need no Raft library (`solo`).
+    pub(crate) fn with_solo(self, is_solo: bool) -> LogHome {
+        LogHome { is_solo, ..self }
+    }
+
+    pub(in crate::raft) fn is_solo(&self) -> bool {
+        self.is_solo
     }
 
     /// Returns the timer for the Raft heartbeats of all groups of this process.

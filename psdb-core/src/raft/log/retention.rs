@@ -227,7 +227,7 @@ async fn purge_when_due(
                 .dispensable(&status, &log, (room, since))
                 .min(retention.last_unheld(&status, first_kept)),
         };
-        if upto > status.purged && raft.trigger().purge_log(upto.0).await.is_err() {
+        if upto > status.purged && raft.purge(upto.0).await.is_err() {
             return;
         }
 

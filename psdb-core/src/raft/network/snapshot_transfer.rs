@@ -314,9 +314,8 @@ async fn install(
     let to_verify = file.clone();
     let meta = place.env.blocking(move || to_verify.verified_meta()).await?;
     let snapshot = Snapshot { meta, snapshot: Box::new(SnapshotBody::Received(file)) };
-    let response = raft
-        .install_full_snapshot(vote, snapshot)
-        .await
-        .map_err(|fatal| io::Error::other(fatal.to_string()))?;
+    let library = raft.library().ok_or_else(|| io::Error::other("it has no other members"))?;
+    let response = library.install_full_snapshot(vote, snapshot).await;
+    let response = response.map_err(|fatal| io::Error::other(fatal.to_string()))?;
     Ok(response.vote)
 }

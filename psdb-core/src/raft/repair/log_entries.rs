@@ -43,9 +43,9 @@ impl Repairer {
                 let asked = if status.purged >= index {
                     break;
                 } else if status.snapshot >= index {
-                    self.raft.trigger().purge_log(index.0).await
+                    self.raft.purge(index.0).await
                 } else if status.applied >= index {
-                    self.raft.trigger().snapshot().await
+                    self.raft.checkpoint().await
                 } else if status.last_log < index {
                     break;
                 } else {

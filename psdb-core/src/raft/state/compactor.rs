@@ -96,7 +96,7 @@ pub(crate) async fn compact_when_roomy(env: Env, applier: Applier, raft: Raft) {
             applier.note_error(&error);
         }
         // This lets the log of the deleted data go.
-        if raft.trigger().snapshot().await.is_err() {
+        if raft.checkpoint().await.is_err() {
             return;
         }
 

@@ -127,7 +127,8 @@ impl Nodes {
         nodes.group(1).propose(None, &"before".to_owned(), TIMEOUT).await.expect("writes");
         for node in new.iter().filter(|node| !old.contains(node)) {
             let member = Member::new(&address(*node));
-            nodes.group(1).raft().add_learner(NodeId(*node), member, false).await.expect("adds");
+            let raft = nodes.group(1).raft().library().expect("it has peers").clone();
+            raft.add_learner(NodeId(*node), member, false).await.expect("adds");
         }
         let is_settled = || {
             let is_raised = nodes.group(1).level() == crate::raft::NEWEST_LEVEL;
@@ -189,7 +190,7 @@ impl Nodes {
 
     /// Lets node 1 write the joint configuration, and the final one as soon as that is committed.
     fn change_voters(&self, new: &[u64]) -> Task<()> {
-        let raft = self.group(1).raft().clone();
+        let raft = self.group(1).raft().library().expect("it has peers").clone();
         let change = ChangeMembers::ReplaceAllVoters(new.iter().copied().map(NodeId).collect());
         self.env.spawn(async move { drop(raft.change_membership(change, false).await) })
     }

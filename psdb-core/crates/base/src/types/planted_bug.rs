@@ -102,11 +102,13 @@ pub enum PlantedBug {
     DamagedLogStops,
     /// A client uses the answer of a replica although the log of another one is longer.
     LongerLogIgnored,
+    /// The only member of a group applies an entry before it is durable.
+    AppliedBeforeSync,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 46] = [
+    pub const ALL: [PlantedBug; 47] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -131,6 +133,7 @@ impl PlantedBug {
         PlantedBug::LagInEntries,
         PlantedBug::DamagedLogStops,
         PlantedBug::ReadShardsNotPrepared,
+        PlantedBug::AppliedBeforeSync,
         PlantedBug::ReadsDoNotWait,
         PlantedBug::LookupsDoNotWait,
         PlantedBug::LockIgnored,
@@ -182,6 +185,7 @@ impl PlantedBug {
             PlantedBug::LagInEntries => "lag-in-entries",
             PlantedBug::DamagedLogStops => "damaged-log-stops",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
+            PlantedBug::AppliedBeforeSync => "applied-before-sync",
             PlantedBug::ReadsDoNotWait => "reads-do-not-wait",
             PlantedBug::LookupsDoNotWait => "lookups-do-not-wait",
             PlantedBug::LockIgnored => "lock-ignored",

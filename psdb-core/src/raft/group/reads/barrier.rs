@@ -200,7 +200,7 @@ impl BarrierTask {
             return Ok(());
         }
         let confirmed = self.env.timeout(self.round_timeout, async {
-            self.raft.ensure_linearizable().await?;
+            self.raft.confirm_lead().await?;
             if is_planted(PlantedBug::LeaderAfterRestart) {
                 return Ok(());
             }
@@ -238,8 +238,8 @@ impl BarrierTask {
     /// removed since.
     async fn wait_for_recovered_log(&self) -> Result<(), Fatal<NodeId>> {
         let Some(index) = self.recovered_end.min(self.log.last_index()) else { return Ok(()) };
-        let wait = self.raft.wait(None);
-        let applied = wait.applied_index_at_least(Some(index), "the recovered log");
+        let mut metrics = self.raft.metrics();
+        let applied = metrics.wait_for(|it| it.last_applied.is_some_and(|id| id.index >= index));
         applied.await.map(|_metrics| ()).map_err(|_stopped| Fatal::Stopped)
     }
 }

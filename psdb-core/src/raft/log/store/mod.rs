@@ -34,7 +34,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
@@ -245,6 +245,35 @@ impl LogStore {
         self.entries(range, self.bounds.message).await.unwrap_or_default()
     }
 
+    /// As [`LogStore::committed_entries`], but the first entry of the range has to be there.
+    pub(crate) async fn some_entries(&self, range: Range<u64>) -> Result<Vec<Entry>, EngineError> {
+        let first = range.start;
+        let entries = self.entries(range, self.bounds.message).await?;
+        if entries.first().is_none_or(|entry| entry.log_id.index != first) {
+            return Err(read_failed(&io::Error::other(format!("the log lacks entry {first}"))));
+        }
+        Ok(entries)
+    }
+
+    /// Appends an entry now. The result waits until it is durable.
+    pub(crate) fn append_one(
+        &self,
+        entry: Entry,
+    ) -> impl Future<Output = Result<(), EngineError>> + use<> {
+        let (done, durable) = oneshot::channel();
+        self.submit([entry], move |result| drop(done.send(result)));
+        async move {
+            let result = durable.await.unwrap_or(Err(StorageError::Closed));
+            result.map_err(|error| write_failed(&error))
+        }
+    }
+
+    /// Sets the commit index in memory only. That is enough for an only member, whose whole log is
+    /// committed.
+    pub(crate) fn note_committed(&self, committed: Option<LogId>) {
+        self.log.lock().set_committed(committed);
+    }
+
     /// Purges all entries that no checkpoint needs. The engine must have stopped.
     pub(crate) fn purge_all(&self) -> Result<(), StorageError> {
         {
@@ -279,6 +308,37 @@ impl LogStore {
         let note = frame::encode(&through);
         let purge = Record::Purge { stream: self.stream, through: through.index, note };
         self.wal.submit_lazy(vec![purge])
+    }
+
+    /// Appends entries, and calls `done` when they are durable.
+    fn submit(
+        &self,
+        entries: impl IntoIterator<Item = Entry>,
+        done: impl FnOnce(Result<(), StorageError>) + Send + 'static,
+    ) {
+        let mut records = Vec::new();
+        let mut next = 0;
+        {
+            let mut log = self.log.lock();
+            for entry in entries {
+                let index = entry.log_id.index;
+                let payload = frame::encode_sized(frame::VERSION, &entry, entry.size_bytes());
+                records.push(Record::Append { stream: self.stream, index, payload });
+                next = index + 1;
+                log.push(entry);
+            }
+        }
+
+        let log = self.log.clone();
+        let limit = self.bounds.tail;
+        self.wal.submit(records, move |result| {
+            if result.is_ok() {
+                let mut log = log.lock();
+                log.durable_below = log.durable_below.max(next);
+                log.trim_tail(limit);
+            }
+            done(result);
+        });
     }
 
     fn slot(&self, slot: u8, payload: Bytes) -> Vec<Record> {
@@ -483,7 +543,7 @@ impl RaftLogStorage<Engine> for LogStore {
                 .submit_lazy(self.slot(COMMITTED_SLOT, frame::encode(&committed)))
                 .map_err(|error| write_failed(&error))?;
         }
-        self.log.lock().set_committed(committed);
+        self.note_committed(committed);
         Ok(())
     }
 
@@ -500,27 +560,7 @@ impl RaftLogStorage<Engine> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut records = Vec::new();
-        let mut next = 0;
-        {
-            let mut log = self.log.lock();
-            for entry in entries {
-                let index = entry.log_id.index;
-                let payload = frame::encode_sized(frame::VERSION, &entry, entry.size_bytes());
-                records.push(Record::Append { stream: self.stream, index, payload });
-                next = index + 1;
-                log.push(entry);
-            }
-        }
-
-        let log = self.log.clone();
-        let limit = self.bounds.tail;
-        self.wal.submit(records, move |result| {
-            if result.is_ok() {
-                let mut log = log.lock();
-                log.durable_below = log.durable_below.max(next);
-                log.trim_tail(limit);
-            }
+        self.submit(entries, move |result| {
             callback.log_io_completed(result.map_err(|error| io::Error::other(error.to_string())));
         });
         Ok(())
