@@ -14,8 +14,9 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use psdb_core::env::{Instant, fork, timeout};
+use psdb_core::protocol::{Reply, ShardResponse};
 use psdb_core::query::{Brief, BriefAnswer};
-use psdb_core::transport::{BoxFuture, Found, Message, Transport, TransportError};
+use psdb_core::transport::{BoxFuture, Found, Message, Transport, TransportError, Unencoded};
 use psdb_core::{Address, DatabaseId, DocumentId, Error, Result, ShardId};
 use tokio::sync::watch;
 
@@ -137,6 +138,14 @@ impl Transport for OwnerRoute {
         query: &Brief<'_>,
     ) -> Option<BriefAnswer> {
         self.own()?.query_at_once(shard, database, query)
+    }
+
+    fn call_unencoded<'a>(
+        &'a self,
+        to: &'a Address,
+        call: Unencoded<'a>,
+    ) -> Option<BoxFuture<'a, Result<Reply<ShardResponse>, TransportError>>> {
+        self.own()?.call_unencoded(to, call)
     }
 
     fn finishes(&self) -> Option<u64> {

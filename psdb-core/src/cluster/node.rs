@@ -19,12 +19,12 @@ use tokio::sync::watch;
 use crate::codec::frame;
 use crate::env::{DiskStats, Env, SimDisk, Task};
 use crate::master::{Deployment, Master, MasterOptions};
-use crate::protocol::{MasterRequest, WorkerTraits};
+use crate::protocol::{MasterRequest, Reply, ShardResponse, WorkerTraits};
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
 use crate::storage::{Directory, DirectoryKind, PageCache, WalOptions};
 use crate::transport::in_process::{CLOSED, Network};
-use crate::transport::{BoxFuture, Found, Handler, Message, Service};
+use crate::transport::{BoxFuture, Found, Handler, Message, Service, Unencoded};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, Result, ShardId};
 use crate::worker::{QueryBounds, Worker, WorkerOptions};
 
@@ -155,6 +155,13 @@ impl Handler for NodeHandler {
             (_, Some(worker)) => worker.handle(message),
             (None, None) => Box::pin(async { Bytes::new() }),
         }
+    }
+
+    fn handle_unencoded<'a>(
+        &'a self,
+        call: Unencoded<'a>,
+    ) -> Option<BoxFuture<'a, Reply<ShardResponse>>> {
+        self.worker.as_ref()?.handle_unencoded(call)
     }
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {

@@ -11,7 +11,8 @@
 //! it can reach notice this at once.
 //!
 //! A cluster of one node needs no simulated network ([`Network::of_one`]). There the shards answer
-//! a client in the client's own task, which saves two wake-ups of threads.
+//! a client in the client's own task, which saves two wake-ups of threads. Writes and their
+//! replies are not even encoded.
 //!
 //! Invariants:
 //! 1. A node that was unbound neither receives nor sends. Its late answers are lost.
@@ -30,17 +31,19 @@ use tokio::sync::{Notify, oneshot};
 
 use super::bundle::Bundles;
 use super::fault::{Fate, Faults};
-use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError};
+use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError, Unencoded};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, task};
-use crate::protocol::Reply;
+use crate::protocol::{Reply, ShardResponse};
 use crate::query::{Brief, BriefAnswer};
 use crate::sorted::SortedMap;
 use crate::types::{Address, DatabaseId, DocumentId, Outcome, ShardId};
 
 /// Why no node answers after all were stopped.
 pub(crate) const CLOSED: &str = "the database was closed; open it again";
+/// Why a handler has not answered.
+const PANICKED: &str = "answering it panicked";
 /// How long it takes a sender to notice that its connection is broken.
 const LOSS_NOTICE_DELAY: Duration = Duration::from_millis(2_500);
 
@@ -283,10 +286,7 @@ impl Transport for InProcess {
             let env = &self.network.0.env;
             let timeout = message.timeout;
             let called = env.timeout(timeout, self.exchange(&to, message)).await;
-            called.unwrap_or_else(|_elapsed| {
-                let reason = format!("no answer within {} ms", timeout.as_millis());
-                Err(TransportError::NoReply { to: to.clone(), reason })
-            })
+            called.unwrap_or_else(|_elapsed| Err(timed_out(&to, timeout)))
         })
     }
 
@@ -328,6 +328,25 @@ impl Transport for InProcess {
         self.only_handler()?.query_at_once(shard, database, query)
     }
 
+    fn call_unencoded<'a>(
+        &'a self,
+        to: &'a Address,
+        call: Unencoded<'a>,
+    ) -> Option<BoxFuture<'a, Result<Reply<ShardResponse>, TransportError>>> {
+        let handler = self.only_handler()?;
+        Some(Box::pin(async move {
+            let Some(reply) = handler.handle_unencoded(call) else { return Ok(Reply::NotHere) };
+            let env = &self.network.0.env;
+            env.trace(|| format!("{} -> {to} shard {}", self.from, call.shard));
+            match env.timeout(call.timeout, task::caught(reply)).await {
+                Ok(_) if !self.network.still_bound(to, &handler) => Err(node_stopped(to)),
+                Ok(Ok(reply)) => Ok(reply),
+                Ok(Err(_panic)) => Err(no_reply(to, PANICKED.to_owned())),
+                Err(_elapsed) => Err(timed_out(to, call.timeout)),
+            }
+        }))
+    }
+
     fn finishes(&self) -> Option<u64> {
         let only = || self.network.0.state.lock().handlers.values().next().cloned();
         self.network.0.has_one_node.then(|| only().map_or(0, |handler| handler.finishes()))
@@ -344,7 +363,9 @@ impl InProcess {
     /// The node of a network that has only one, unless there are faults.
     fn only_handler(&self) -> Option<Arc<dyn Handler>> {
         let state = self.network.0.state.lock();
-        let is_direct = self.network.0.has_one_node && state.faults == Faults::default();
+        let is_direct = self.network.0.has_one_node
+            && state.handlers.len() == 1
+            && state.faults == Faults::default();
         state.handlers.values().next().filter(|_| is_direct).cloned()
     }
 
@@ -392,7 +413,7 @@ impl InProcess {
         let mut reply = if self.network.0.has_one_node && message.service == Service::Shard {
             self.network.trace(&self.from, to, &message);
             let reply = task::caught(handler.handle(message)).await;
-            reply.map_err(|_panic| "answering it panicked".to_owned())
+            reply.map_err(|_panic| PANICKED.to_owned())
         } else {
             let delivered = self.network.deliver(&self.from, to, &handler, message);
             delivered.keep_running().await.map_err(|stopped| stopped.to_string())
@@ -411,13 +432,13 @@ impl InProcess {
                 self.network.carry(to, &self.from, delay, bytes).await;
             }
         }
-        reply.map_err(|reason| TransportError::NoReply { to: to.clone(), reason })
+        reply.map_err(|reason| no_reply(to, reason))
     }
 
     /// Waits as long as a sender needs to notice a lost message, and returns the error.
     async fn connection_lost(&self, to: &Address) -> TransportError {
         self.network.0.env.sleep(LOSS_NOTICE_DELAY).await;
-        TransportError::NoReply { to: to.clone(), reason: "the connection was lost".to_owned() }
+        no_reply(to, "the connection was lost".to_owned())
     }
 }
 
@@ -441,6 +462,14 @@ impl Network {
             format!("{from} -> {to} {service:?} {group} {} {crc:08x}", body.len())
         });
     }
+}
+
+fn no_reply(to: &Address, reason: String) -> TransportError {
+    TransportError::NoReply { to: to.clone(), reason }
+}
+
+fn timed_out(to: &Address, timeout: Duration) -> TransportError {
+    no_reply(to, format!("no answer within {} ms", timeout.as_millis()))
 }
 
 /// Whether a reply says that the node has done nothing, and that the caller may try again.

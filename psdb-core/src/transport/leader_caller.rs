@@ -25,14 +25,16 @@ use serde::de::DeserializeOwned;
 
 use super::BoxFuture;
 use super::successor::Successors;
-use super::{Message, Service, Transport, TransportError};
+use super::{Message, Service, Transport, TransportError, Unencoded};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::protocol::Reply;
 use crate::protocol::previous::requests::to_nested;
+use crate::protocol::{Reply, ShardEnvelope, ShardResponse};
 use crate::sorted::SortedMap;
-use crate::types::{Address, Case, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
+use crate::types::{
+    Address, Case, Error, GroupId, Outcome, PlantedBug, Result, ShardId, is_planted,
+};
 
 /// The first pause after no candidate has answered.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -270,6 +272,29 @@ impl LeaderCaller {
         Err(CallError::NoLeader)
     }
 
+    /// Makes one attempt without encodings, if the leader of the shard is the only node and runs in
+    /// this process. After `None` the caller goes on with [`LeaderCaller::try_call`].
+    pub(crate) async fn call_unencoded(
+        &self,
+        shard: ShardId,
+        request: &ShardEnvelope,
+        deadline: Instant,
+        attempts: &mut Attempts,
+    ) -> Option<Result<(Address, ShardResponse)>> {
+        let to = self.known_leader(GroupId::of_shard(shard))?;
+        let sent = self.env.instant();
+        let timeout = Some(deadline.elapsed_since(sent)).filter(|left| !left.is_zero())?;
+        let call = Unencoded { shard, request, timeout };
+        let reply = self.transport.call_unencoded(&to, call)?.await;
+
+        let waited = || self.env.instant().elapsed_since(sent);
+        match attempts.note_reply(&to, reply.map(Ok), timeout, &waited)? {
+            Step::Done(answer) => Some(Ok((to, answer))),
+            Step::Failed(error) => Some(Err(error)),
+            Step::Hint(_) | Step::Next | Step::Busy | Step::NotHere => None,
+        }
+    }
+
     /// Asks the candidates in their order until one answers. Returns that candidate with its
     /// answer; `None` if no candidate answers. Use it for requests that any replica may answer.
     pub async fn ask_each<A: DeserializeOwned>(
@@ -339,55 +364,8 @@ impl LeaderCaller {
         let waited = || left.saturating_sub(deadline.elapsed_since(self.env.instant()));
         let message =
             Message { service: target.service, group: target.group, timeout, body: body.clone() };
-        let reply = match self.transport.call(to, message).await {
-            Ok(reply) => reply,
-            Err(error) => {
-                attempts.uncertain |= matches!(error, TransportError::NoReply { .. })
-                    && !is_planted(PlantedBug::OutcomeDenied);
-                if attempts.refused_by.as_ref().is_none_or(|node| node == to) {
-                    attempts.refused_by = None;
-                    attempts.note_failure(error.to_string().into(), timeout, waited());
-                }
-                attempts.overload = None;
-                return Some(Step::Next);
-            }
-        };
-
-        attempts.refused_by = None;
-        Some(match frame::decode::<Reply<A>>(&reply) {
-            Ok(Reply::Done(answer)) => Step::Done(answer),
-            Ok(Reply::NotLeader(leader)) => {
-                attempts.cause = Some(format!("{} is not the leader", to.described()).into());
-                leader.map_or(Step::Next, Step::Hint)
-            }
-            Ok(Reply::NotHere) => {
-                attempts.cause = Some(format!("{} has no replica", to.described()).into());
-                Step::NotHere
-            }
-            Ok(Reply::Failed(error)) if error.is_retryable() => {
-                attempts.uncertain |= error.outcome() == Outcome::Unknown;
-                let cause = match error.clone() {
-                    Error::Unavailable { what, reason, .. } => Cause { what: Some(what), reason },
-                    error => error.to_string().into(),
-                };
-                attempts.note_failure(cause, timeout, waited());
-                attempts.refused_by = Some(to.clone());
-                attempts.overload =
-                    Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
-                if attempts.overload.is_some() { Step::Busy } else { Step::Next }
-            }
-            Ok(Reply::Failed(error)) if error.case() == Some(Case::Unreadable) => {
-                return None;
-            }
-            Ok(Reply::Failed(error)) => Step::Failed(error),
-            Err(error) => {
-                attempts.uncertain = true;
-                attempts.cause = Some(
-                    format!("the reply of {} does not decode: {error}", to.described()).into(),
-                );
-                Step::Next
-            }
-        })
+        let reply = self.transport.call(to, message).await;
+        attempts.note_reply(to, reply.map(|reply| frame::decode(&reply)), timeout, &waited)
     }
 
     /// Waits a short time before the next round. If the leader has too many requests, the pause is
@@ -448,6 +426,65 @@ impl Attempts {
     /// Begins a call. `uncertain` says whether an earlier call may have applied the request.
     pub(crate) fn after(uncertain: bool) -> Attempts {
         Attempts { uncertain, ..Attempts::default() }
+    }
+
+    /// Notes the end of an attempt that had `timeout`; `None` if the node cannot read the request.
+    fn note_reply<A>(
+        &mut self,
+        to: &Address,
+        reply: Result<Result<Reply<A>, frame::FrameError>, TransportError>,
+        timeout: Duration,
+        waited: &dyn Fn() -> Duration,
+    ) -> Option<Step<A>> {
+        let reply = match reply {
+            Ok(reply) => reply,
+            Err(error) => {
+                self.uncertain |= matches!(error, TransportError::NoReply { .. })
+                    && !is_planted(PlantedBug::OutcomeDenied);
+                if self.refused_by.as_ref().is_none_or(|node| node == to) {
+                    self.refused_by = None;
+                    self.note_failure(error.to_string().into(), timeout, waited());
+                }
+                self.overload = None;
+                return Some(Step::Next);
+            }
+        };
+
+        self.refused_by = None;
+        Some(match reply {
+            Ok(Reply::Done(answer)) => Step::Done(answer),
+            Ok(Reply::NotLeader(leader)) => {
+                self.cause = Some(format!("{} is not the leader", to.described()).into());
+                leader.map_or(Step::Next, Step::Hint)
+            }
+            Ok(Reply::NotHere) => {
+                self.cause = Some(format!("{} has no replica", to.described()).into());
+                Step::NotHere
+            }
+            Ok(Reply::Failed(error)) if error.is_retryable() => {
+                self.uncertain |= error.outcome() == Outcome::Unknown;
+                let cause = match error.clone() {
+                    Error::Unavailable { what, reason, .. } => Cause { what: Some(what), reason },
+                    error => error.to_string().into(),
+                };
+                self.note_failure(cause, timeout, waited());
+                self.refused_by = Some(to.clone());
+                self.overload =
+                    Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
+                if self.overload.is_some() { Step::Busy } else { Step::Next }
+            }
+            Ok(Reply::Failed(error)) if error.case() == Some(Case::Unreadable) => {
+                return None;
+            }
+            Ok(Reply::Failed(error)) => Step::Failed(error),
+            Err(error) => {
+                self.uncertain = true;
+                self.cause = Some(
+                    format!("the reply of {} does not decode: {error}", to.described()).into(),
+                );
+                Step::Next
+            }
+        })
     }
 
     /// Notes why an attempt has failed. The last attempts get only the rest of the call's time, and

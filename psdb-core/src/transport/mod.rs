@@ -43,6 +43,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::protocol::{Reply, ShardEnvelope, ShardResponse};
 use crate::query::{Brief, BriefAnswer};
 use crate::types::{Address, DatabaseId, DocumentId, GroupId, ShardId};
 
@@ -74,6 +75,16 @@ pub struct Message {
     pub timeout: Duration,
     /// The encoded request: see [`crate::protocol`] for masters and shards.
     pub body: Bytes,
+}
+
+/// A request to a shard in this process, which needs no encoding.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub struct Unencoded<'a> {
+    pub(crate) shard: ShardId,
+    pub(crate) request: &'a ShardEnvelope,
+    /// How long the sender waits for the reply at most.
+    pub(crate) timeout: Duration,
 }
 
 /// Why no reply came.
@@ -145,6 +156,17 @@ pub trait Transport: Debug + Send + Sync + 'static {
         None
     }
 
+    /// As [`Transport::call`] through [`Handler::handle_unencoded`], if the cluster is one node in
+    /// this process. The request is never delivered twice.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn call_unencoded<'a>(
+        &'a self,
+        _to: &'a Address,
+        _call: Unencoded<'a>,
+    ) -> Option<BoxFuture<'a, Result<Reply<ShardResponse>, TransportError>>> {
+        None
+    }
+
     /// Calls [`Handler::finishes`], if the cluster is one node in this process.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn finishes(&self) -> Option<u64> {
@@ -162,6 +184,15 @@ pub trait Transport: Debug + Send + Sync + 'static {
 pub trait Handler: Send + Sync + 'static {
     /// Answers one message. A failure is part of the encoded reply.
     fn handle(&self, message: Message) -> BoxFuture<'_, Bytes>;
+
+    /// As [`Handler::handle`], without encodings. After `None` the caller sends a message.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn handle_unencoded<'a>(
+        &'a self,
+        _call: Unencoded<'a>,
+    ) -> Option<BoxFuture<'a, Reply<ShardResponse>>> {
+        None
+    }
 
     /// Reads a document linearizably, if that needs no other node and no waiting. After `None` the
     /// caller sends a message.

@@ -65,12 +65,14 @@ use tokio::sync::{Notify, watch};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, RwLock, rank};
 use crate::env::{Env, Instant, Stop, Task};
-use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, WorkerTraits};
+use crate::protocol::{
+    MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse, WorkerTraits,
+};
 use crate::query::{Brief, BriefAnswer, Programs};
 use crate::raft::{Group, LogHome, Permitted, RaftConfig, Repairs};
 use crate::shard::Shard;
 use crate::storage::Directory;
-use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport};
+use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport, Unencoded};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Result, ShardId};
 pub use expiry::ExpiryFigures;
 pub use feed::FeedFigures;
@@ -426,6 +428,16 @@ impl Handler for Worker {
             Service::Shard => Box::pin(async move { core.shard_message(&message).await }),
             Service::Master => Box::pin(async move { core.master_message(&message).await }),
         }
+    }
+
+    fn handle_unencoded<'a>(
+        &'a self,
+        Unencoded { shard, request, timeout }: Unencoded<'a>,
+    ) -> Option<BoxFuture<'a, Reply<ShardResponse>>> {
+        let replica = self.core.replicas.get(shard)?;
+        Some(Box::pin(async move {
+            self.core.reply((shard, &replica), &|| Ok(request.clone()), timeout).await
+        }))
     }
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {

@@ -61,25 +61,39 @@ impl Core {
             },
         };
 
+        let request = || {
+            let decoded = ShardEnvelope::from_frame(&message.body);
+            decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
+        };
+        frame::encode(&self.reply((shard, &replica), &request, message.timeout).await)
+    }
+
+    /// Answers the request that `request` returns. It is called once for each attempt.
+    pub(super) async fn reply(
+        self: &Arc<Self>,
+        (shard, replica): (ShardId, &Group<Shard>),
+        request: &(dyn Fn() -> Result<ShardEnvelope, Error> + Sync),
+        whole_timeout: Duration,
+    ) -> Reply<ShardResponse> {
         let begun = self.env.instant();
         let mut histogram = None;
 
         // A write that meets a lock has changed nothing, and begins again when the lock is gone.
-        let mut timeout = message.timeout;
+        let mut timeout = whole_timeout;
         let mut waiting: Option<(Instant, Vec<QueuePlace>)> = None;
         let reply = loop {
-            let answer = match ShardEnvelope::from_frame(&message.body) {
+            let answer = match request() {
                 Ok(envelope) => {
                     histogram = self.activity.of(&envelope.request);
-                    self.answer(shard, &replica, envelope, timeout).await
+                    self.answer(shard, replica, envelope, timeout).await
                 }
-                Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
+                Err(error) => Err(error.into()),
             };
             let lock = match answer {
                 Ok(response) => break Reply::Done(response),
                 Err(ProposeError::NotLeader(leader)) => break Reply::NotLeader(leader),
                 Err(ProposeError::Failed(error)) if replica.can_get_around(&error) => {
-                    break Reply::Failed(ask_again(shard, &message.body, error));
+                    break Reply::Failed(ask_again(shard, request().ok(), error));
                 }
                 Err(ProposeError::Failed(error)) => break Reply::Failed(error),
                 Err(ProposeError::PutOff(lock)) => lock,
@@ -88,17 +102,17 @@ impl Core {
                 waiting.get_or_insert_with(|| (self.intents.end_of_wait(timeout), Vec::new()));
             // A write of many documents may meet another lock each time.
             let lock = TransactionLock { key: lock.key.filter(|_| places.is_empty()), ..lock };
-            match Box::pin(self.intents.after_lock(shard, &replica, lock, *until)).await {
+            match Box::pin(self.intents.after_lock(shard, replica, lock, *until)).await {
                 Ok(hold) if self.env.instant() < *until => places.push(hold),
                 _ => break Reply::Failed(still_locked(shard)),
             }
-            timeout = message.timeout / 2;
+            timeout = whole_timeout / 2;
         };
 
         if let Some(histogram) = histogram.filter(|_| !matches!(reply, Reply::NotLeader(_))) {
             histogram.count(self.env.instant().elapsed_since(begun));
         }
-        frame::encode(&reply)
+        reply
     }
 
     /// Large futures are boxed, because that of every request is as large as the largest one here.
@@ -415,9 +429,9 @@ impl Core {
 }
 
 /// The error that makes a client get around a damaged page, which its request has met.
-fn ask_again(shard: ShardId, request: &[u8], damage: Error) -> Error {
+fn ask_again(shard: ShardId, request: Option<ShardEnvelope>, damage: Error) -> Error {
     let what = format!("shard {shard}");
-    let Ok(Envelope { request, options }) = ShardEnvelope::from_frame(request) else {
+    let Some(Envelope { request, options }) = request else {
         return damage;
     };
     let outcome = match request {

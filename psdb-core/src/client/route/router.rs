@@ -102,6 +102,18 @@ fn attempt_timeout(Envelope { request, options }: &ShardEnvelope) -> Duration {
     }
 }
 
+/// Whether a request and its response are the same after encoding and decoding. Those of queries
+/// lose what only their own process may use.
+fn may_stay_unencoded(request: &ShardRequest) -> bool {
+    matches!(
+        request,
+        ShardRequest::Commit(_)
+            | ShardRequest::Transaction(_)
+            | ShardRequest::Get { .. }
+            | ShardRequest::GetFirst { .. }
+    )
+}
+
 impl Router {
     pub(crate) fn new(
         env: Env,
@@ -631,40 +643,54 @@ impl RouterCore {
         deadline: Instant,
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<(Address, ShardResponse)>> {
-        Box::pin(self.call_leader(shard, request, deadline, attempts))
+        if !may_stay_unencoded(&request.request) || !self.is_within_process() {
+            return self.call_leader(shard, request, deadline, attempts);
+        }
+        Box::pin(async move {
+            match self.caller.call_unencoded(shard, request, deadline, attempts).await {
+                Some(answer) => answer,
+                None => self.call_leader(shard, request, deadline, attempts).await,
+            }
+        })
     }
 
-    async fn call_leader(
-        &self,
+    fn call_leader<'a>(
+        &'a self,
         shard: ShardId,
-        request: &ShardEnvelope,
+        request: &'a ShardEnvelope,
         deadline: Instant,
-        attempts: &mut Attempts,
-    ) -> Result<(Address, ShardResponse)> {
-        let what = format!("shard {shard}");
-        let group = GroupId::of_shard(shard);
-        let target = Target { what: &what, service: Service::Shard, group };
-        let body = self.encode(request);
-        let attempt = attempt_timeout(request);
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<(Address, ShardResponse)>> {
+        Box::pin(async move {
+            let what = format!("shard {shard}");
+            let group = GroupId::of_shard(shard);
+            let target = Target { what: &what, service: Service::Shard, group };
+            let body = self.encode(request);
+            let attempt = attempt_timeout(request);
 
-        loop {
-            let replicas = self.cache.replicas(shard);
-            let called =
-                self.caller.try_call(target, &replicas, &body, deadline, attempt, attempts).await;
-            match called {
-                Ok(answer) => return Ok(answer),
-                Err(CallError::Failed(error)) => return Err(error),
-                Err(CallError::NotHere) if replicas.is_empty() => {
-                    self.fetch_map(deadline).await.map_err(|error| name_shard(error, &what))?;
+            loop {
+                let replicas = self.cache.replicas(shard);
+                let called = self
+                    .caller
+                    .try_call(target, &replicas, &body, deadline, attempt, attempts)
+                    .await;
+                match called {
+                    Ok(answer) => return Ok(answer),
+                    Err(CallError::Failed(error)) => return Err(error),
+                    Err(CallError::NotHere) if replicas.is_empty() => {
+                        self.fetch_map(deadline).await.map_err(|error| name_shard(error, &what))?;
+                    }
+                    Err(CallError::NotHere | CallError::NoLeader) => {
+                        self.refresh_map(deadline).await;
+                    }
                 }
-                Err(CallError::NotHere | CallError::NoLeader) => self.refresh_map(deadline).await,
-            }
 
-            // A new map is tried at once, the same one after a pause.
-            if self.cache.replicas(shard) == replicas {
-                self.caller.pause(target, deadline, attempts).await?;
+                // A new map is tried at once, the same one after a pause.
+                if self.cache.replicas(shard) == replicas {
+                    self.caller.pause(target, deadline, attempts).await?;
+                }
             }
-        }
+        })
     }
 
     /// Runs `work` with the route to a database. Runs it again if the database was deleted and
