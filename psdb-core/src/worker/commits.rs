@@ -212,7 +212,7 @@ impl Core {
         let note = if keeps_ids { Note::Ids(ids()) } else { Note::None };
         let command = write.command(commits, note);
         answered(if are_checked {
-            replica.propose_checked(request, &command, timeout).await?
+            replica.propose_checked(request, command, timeout).await?
         } else {
             Box::pin(replica.propose_in_scope(request, &command, timeout)).await?
         })

@@ -106,7 +106,7 @@ impl Core {
         let documents = commits.len();
         let command = write.command(commits, Note::Many(Box::new(progress)));
         let left = timeout.saturating_sub(took);
-        match replica.propose_checked(Some(write.request), &command, left).await {
+        match replica.propose_checked(Some(write.request), command, left).await {
             // Other writes have taken disk space since the step was planned. Its next attempt is
             // smaller.
             Err(ProposeError::Failed(full @ Error::DiskFull { .. }))

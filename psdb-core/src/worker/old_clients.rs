@@ -34,7 +34,7 @@ impl Core {
                 self.wait_queues.on((shard, database), operations.iter().filter_map(WriteOp::id));
             let timeout = held.pass(&self.env, timeout).await;
             let command = Command::Write { database, operations };
-            replica.propose_checked(Some(request), &command, timeout).await?
+            replica.propose_checked(Some(request), command, timeout).await?
         };
         let mut receipt = match answered(applied)? {
             ShardResponse::Committed(committed) => receipt(*committed)?,

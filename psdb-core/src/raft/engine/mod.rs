@@ -14,12 +14,14 @@ pub(super) mod runtime;
 pub(super) mod snapshot_file;
 pub(super) mod status;
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::env::lock::{Mutex, rank};
 use crate::types::{Address, NodeId, RequestId, Timestamp};
 pub(crate) use handle::Raft;
 use runtime::SeededRuntime;
@@ -32,17 +34,51 @@ pub(crate) struct Request {
     pub(crate) id: Option<RequestId>,
     /// The framed command.
     pub(crate) command: Bytes,
-    /// Whether this process has checked the command before it proposed it
-    /// ([`Group::propose_checked`](crate::raft::Group::propose_checked)). This is only known in
-    /// memory. It is false for every command from a log or from another node.
+    /// What only the proposer knows. It is empty for a request from a log or from another node.
     #[serde(skip)]
-    pub(crate) is_checked: bool,
+    pub(crate) proposed: Proposed,
 }
 
 impl Request {
-    /// A request whose command was not checked.
+    /// A request that has only its encoded command.
     pub(crate) fn new(id: Option<RequestId>, command: Bytes) -> Request {
-        Request { id, command, is_checked: false }
+        Request { id, command, proposed: Proposed::default() }
+    }
+}
+
+/// A command as its proposer had it, so that the applier of that process need not decode it.
+#[derive(Debug, Default)]
+pub(crate) struct Proposed {
+    /// A `GroupCommand`, until the applier takes it.
+    command: Mutex<Option<Box<dyn Any + Send>>, rank::ProposedCommand>,
+    /// Whether the proposer has checked it
+    /// ([`Group::propose_checked`](crate::raft::Group::propose_checked)).
+    pub(crate) is_checked: bool,
+}
+
+impl Proposed {
+    pub(crate) fn new<C: Any + Send>(command: C, is_checked: bool) -> Proposed {
+        Proposed { command: Mutex::new(Some(Box::new(command))), is_checked }
+    }
+
+    /// Returns the command, but only once.
+    pub(crate) fn take<C: Any>(&self) -> Option<C> {
+        let command = self.command.lock().take()?;
+        command.downcast().ok().map(|command| *command)
+    }
+}
+
+/// A copy is like a request from the log.
+impl Clone for Proposed {
+    fn clone(&self) -> Proposed {
+        Proposed::default()
+    }
+}
+
+/// Requests are equal if the log has the same bytes for them.
+impl PartialEq for Proposed {
+    fn eq(&self, _: &Proposed) -> bool {
+        true
     }
 }
 
@@ -141,14 +177,15 @@ mod tests {
 
     use bytes::Bytes;
 
-    use super::Request;
+    use super::{Proposed, Request};
     use crate::codec::frame;
 
     #[test]
     fn a_decoded_command_is_not_checked() {
         let unchecked = Request::new(None, Bytes::from_static(b"command"));
-        let checked = Request { is_checked: true, ..unchecked.clone() };
+        let checked = Request { proposed: Proposed::new("command", true), ..unchecked.clone() };
         assert_eq!(frame::encode(&checked), frame::encode(&unchecked));
-        assert_eq!(frame::decode(&frame::encode(&checked)), Ok(unchecked));
+        let decoded: Request = frame::decode(&frame::encode(&checked)).expect("decodes");
+        assert!(!decoded.proposed.is_checked && decoded.proposed.take::<&str>().is_none());
     }
 }

@@ -42,7 +42,7 @@ use crate::raft::election::{Elections, until_elected};
 use crate::raft::engine::heartbeats::Heartbeats;
 use crate::raft::engine::members::{group_name, internal, known_leader, leads};
 use crate::raft::engine::status::{EngineEnd, GroupStatus, Role, StatusWatch};
-use crate::raft::engine::{Answer, LogId, Member, Raft, Request};
+use crate::raft::engine::{Answer, LogId, Member, Proposed, Raft, Request};
 use crate::raft::home::survivor;
 use crate::raft::log::store::LogStore;
 use crate::raft::network::Links;
@@ -89,6 +89,12 @@ pub(crate) enum Commands<C> {
     /// must be short, because the group writes nothing meanwhile. They count as `bytes` for the
     /// size of the entry.
     Late { bytes: usize, make: LateCommands<C> },
+}
+
+/// One command, as its proposer passes it.
+enum Given<'a, C> {
+    Unchecked(&'a C),
+    Checked(C),
 }
 
 /// The answers to commands that were proposed together, in their order.
@@ -187,27 +193,30 @@ impl<S: StateMachine> Group<S> {
         command: &S::Command,
         timeout: Duration,
     ) -> Result<Applied<S::Response>, ProposeError> {
-        self.propose_one(request, command, false, timeout).await
+        self.propose_one(request, Given::Unchecked(command), timeout).await
     }
 
     /// As [`Group::propose_in_scope`], for a command that the caller has checked as
-    /// [`StateMachine::apply_checked`] requires. This replica then need not check it again.
+    /// [`StateMachine::apply_checked`] requires. This replica then need not decode and check it.
     pub(crate) async fn propose_checked(
         &self,
         request: Option<ScopedId>,
-        command: &S::Command,
+        command: S::Command,
         timeout: Duration,
     ) -> Result<Applied<S::Response>, ProposeError> {
-        self.propose_one(request, command, true, timeout).await
+        self.propose_one(request, Given::Checked(command), timeout).await
     }
 
     async fn propose_one(
         &self,
         request: Option<ScopedId>,
-        command: &S::Command,
-        is_checked: bool,
+        given: Given<'_, S::Command>,
         timeout: Duration,
     ) -> Result<Applied<S::Response>, ProposeError> {
+        let command = match &given {
+            Given::Unchecked(command) => *command,
+            Given::Checked(command) => command,
+        };
         if !leads(&self.0.raft) {
             return Err(ProposeError::NotLeader(known_leader(&self.0.raft)));
         }
@@ -232,24 +241,36 @@ impl<S: StateMachine> Group<S> {
             room => room?,
         };
 
-        let mut has_scopes = self.supports(Feature::Scopes);
-        loop {
-            let encoded = Request { is_checked, ..Self::encode(request, command, has_scopes) };
-            match self.0.proposer.propose(encoded, timeout).await? {
-                (_, Answer::NeedsScope) if !has_scopes => has_scopes = true,
+        let proposer = &self.0.proposer;
+        if !self.supports(Feature::Scopes) {
+            match proposer.propose(Self::encode(request, command, false), timeout).await? {
+                (_, Answer::NeedsScope) => {}
                 (log_id, answer) => return Ok(self.outcome(log_id, answer)?),
             }
         }
+        let encoded = match given {
+            Given::Unchecked(command) => Self::encode(request, command, true),
+            Given::Checked(command) => Self::encode_and_keep((request, command), true, true),
+        };
+        let (log_id, answer) = proposer.propose(encoded, timeout).await?;
+        Ok(self.outcome(log_id, answer)?)
     }
 
     /// Encodes a request for the log. `has_scopes` says whether all members understand scopes.
     fn encode(request: Option<ScopedId>, command: &S::Command, has_scopes: bool) -> Request {
-        let size_bytes = S::size_bytes(command);
-        let command = match request {
-            Some(request) if has_scopes => GroupCommand::Scoped(request.scope, command),
-            _ => GroupCommand::Plain(command),
-        };
-        Request::new(request.map(|request| request.id), command.encode(size_bytes))
+        let encoded = in_scope(request, command, has_scopes).encode(S::size_bytes(command));
+        Request::new(request.map(|request| request.id), encoded)
+    }
+
+    /// As [`Group::encode`], and keeps the command for the applier of this replica.
+    fn encode_and_keep(
+        (request, command): NamedCommand<S::Command>,
+        has_scopes: bool,
+        is_checked: bool,
+    ) -> Request {
+        let encoded = Self::encode(request, &command, has_scopes);
+        let proposed = Proposed::new(in_scope(request, command, has_scopes), is_checked);
+        Request { proposed, ..encoded }
     }
 
     /// The response to a request of the entry `log_id`, or why it was not applied.
@@ -283,8 +304,7 @@ impl<S: StateMachine> Group<S> {
         self.check_fit()?;
 
         let has_scopes = self.supports(Feature::Scopes);
-        let encode =
-            move |(id, command): NamedCommand<S::Command>| Self::encode(id, &command, has_scopes);
+        let encode = move |command| Self::encode_and_keep(command, has_scopes, false);
         let _room = if let Commands::Ready(commands) = &commands {
             let growing = commands.iter().filter(|(_, command)| S::grows(command));
             let size_bytes = growing.map(|(_, command)| S::size_bytes(command)).sum();
@@ -574,6 +594,14 @@ impl<S: StateMachine> Group<S> {
     /// Returns the group of this replica.
     pub fn id(&self) -> GroupId {
         self.0.options.group
+    }
+}
+
+/// A command with the scope of its request id, if it has one and all members understand that.
+fn in_scope<C>(request: Option<ScopedId>, command: C, has_scopes: bool) -> GroupCommand<C> {
+    match request {
+        Some(request) if has_scopes => GroupCommand::Scoped(request.scope, command),
+        _ => GroupCommand::Plain(command),
     }
 }
 

@@ -102,22 +102,24 @@ impl<S: StateMachine> Machine for S {
         request: &Request,
         limits: SessionLimits,
     ) -> Result<Answer, StateError> {
-        let (scope, command) = match GroupCommand::decode(&request.command)? {
-            GroupCommand::Raise(level) => {
-                level::check(level)?;
-                if level > raft_state.level {
-                    raft_state.level = level;
-                    StateMachine::raise(self, level, raft_state.time);
+        let proposed = request.proposed.take::<GroupCommand<S::Command>>();
+        let (scope, command) =
+            match proposed.map_or_else(|| GroupCommand::decode(&request.command), Ok)? {
+                GroupCommand::Raise(level) => {
+                    level::check(level)?;
+                    if level > raft_state.level {
+                        raft_state.level = level;
+                        StateMachine::raise(self, level, raft_state.time);
+                    }
+                    return Ok(Answer::Applied(Bytes::new()));
                 }
-                return Ok(Answer::Applied(Bytes::new()));
-            }
-            GroupCommand::ClockJump(millis) => {
-                self.skip_time(trees, millis)?;
-                return Ok(Answer::Applied(Bytes::new()));
-            }
-            GroupCommand::Scoped(scope, command) => (Some(scope), command),
-            GroupCommand::Plain(command) => (None, command),
-        };
+                GroupCommand::ClockJump(millis) => {
+                    self.skip_time(trees, millis)?;
+                    return Ok(Answer::Applied(Bytes::new()));
+                }
+                GroupCommand::Scoped(scope, command) => (Some(scope), command),
+                GroupCommand::Plain(command) => (None, command),
+            };
 
         // A retry gets the first answer again.
         let (id, verdict) = match (request.id, scope) {
@@ -137,7 +139,7 @@ impl<S: StateMachine> Machine for S {
             Verdict::New => {}
         }
 
-        let response = if request.is_checked {
+        let response = if request.proposed.is_checked {
             self.apply_checked(trees, position, command)?
         } else {
             self.apply(trees, position, command)?
