@@ -69,6 +69,9 @@ pub struct RequestOptions {
     /// A hint that a query is the snapshot of a feed. Its pages are small, and unless it is strict,
     /// it skips the documents on which its filter exceeds a limit.
     pub(crate) is_feed_snapshot: bool,
+    /// Whether no other message of this write was sent, or will be after a refusal. It is not
+    /// encoded, because a network may deliver a message twice.
+    pub(crate) is_only_message: bool,
 }
 
 /// The state of a shard for a read.
@@ -151,8 +154,15 @@ impl<R: Serialize> Serialize for Payload<'_, R> {
 
 /// Encodes an envelope whose request takes about `size_bytes`. `hints` are further bits.
 fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -> Bytes {
-    let RequestOptions { owner, bindings, max_age, read_from, named_fields, is_feed_snapshot } =
-        &envelope.options;
+    let RequestOptions {
+        owner,
+        bindings,
+        max_age,
+        read_from,
+        named_fields,
+        is_feed_snapshot,
+        is_only_message: _,
+    } = &envelope.options;
     let present = [
         (OWNER, owner.is_some()),
         (BINDINGS, !bindings.is_empty()),
@@ -189,6 +199,7 @@ fn decode<R: Nested + DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, Fra
         read_from: has(READ_FROM).then(|| take(rest)).transpose()?,
         named_fields: has(NAMED_FIELDS).then(|| take(rest)).transpose()?,
         is_feed_snapshot: has(FEED_SNAPSHOT),
+        is_only_message: false,
     };
     Ok(R::unnest(Envelope { request, options }))
 }

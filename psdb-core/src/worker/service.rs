@@ -274,7 +274,8 @@ impl Core {
                 self.snapshot(running, &state, &databases, &saved)
             }
             ShardRequest::Transaction(request) => {
-                let answer = self.transaction((shard, replica), owner, *request, timeout);
+                let sender = (owner, envelope.options.is_only_message);
+                let answer = self.transaction((shard, replica), sender, *request, timeout);
                 Box::pin(answer).await.map(ShardResponse::Transaction)
             }
             ShardRequest::Constraint { database, request } => {

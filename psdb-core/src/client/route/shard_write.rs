@@ -195,6 +195,7 @@ impl ShardWrite<'_> {
             loop {
                 message.request.set_request_id(self.id.request);
                 let was_uncertain = std::mem::take(&mut self.attempts.uncertain);
+                message.options.is_only_message = !was_uncertain;
                 let answer = router.ask_leader_with(shard, &message, deadline, &mut self.attempts);
                 let answer = answer.await;
                 self.may_arrive |= self.attempts.uncertain;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::name_of;
 use super::queue::Wanted;
-use super::vote::{self, step};
+use super::vote::{self, Sender, step};
 use crate::protocol::{
     Envelope, ReadFrom, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
     TransactionRequest, TransactionResponse,
@@ -22,7 +22,7 @@ impl Core {
     pub(in crate::worker) async fn transaction(
         self: &Arc<Self>,
         place @ (shard, replica): (ShardId, &Group<Shard>),
-        owner: RequestOwner,
+        (owner, is_only_message): (RequestOwner, bool),
         request: TransactionRequest,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {
@@ -48,7 +48,8 @@ impl Core {
             TransactionRequest::Prepare { request, holder, part } => {
                 // The shards of a transaction share a sync only if none is written at once.
                 let may_lend = part.others.is_empty();
-                let (sender, map) = ((request, owner, holder), self.replicas.map());
+                let sender = Sender { request, owner, holder, is_only_message };
+                let map = self.replicas.map();
                 let vote = Box::pin(self.transactions.vote(place, &map, sender, part, timeout));
                 if may_lend { self.write_locally(replica, vote).await } else { vote.await }
             }

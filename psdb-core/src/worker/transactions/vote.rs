@@ -2,7 +2,8 @@
 //!
 //! It tests the reads against its recent changes while the entry is written, when all earlier
 //! entries are applied. The replicas test the rest. A no is logged like a yes, so every message of
-//! a request gets the same vote.
+//! a request gets the same vote. Only a conflict that no other message and no other shard can ask
+//! about is not logged.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,13 +25,23 @@ use crate::worker::service::Answer;
 /// The largest note of a receipt.
 const NOTE_BYTES: usize = 8 << 20;
 
+/// Who asks for a vote.
+pub(super) struct Sender {
+    pub(super) request: RequestId,
+    pub(super) owner: RequestOwner,
+    /// Its number in the wait queue.
+    pub(super) holder: u64,
+    /// Whether this is the only message of the request.
+    pub(super) is_only_message: bool,
+}
+
 impl Transactions {
     /// Votes on a part.
     pub(super) async fn vote(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
         map: &ShardMap,
-        (request, owner, holder): (RequestId, RequestOwner, u64),
+        Sender { request, owner, holder, is_only_message }: Sender,
         mut part: TransactionPart,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {
@@ -53,7 +64,11 @@ impl Transactions {
         let turn = replica.take_turn(rewrites, |shard| shard.pages_for_part(&part), timeout).await;
         let refusal = refusal.or_else(|| turn.as_ref().err().cloned());
 
+        let logs_conflict = !(is_alone && is_only_message);
         let commands = match refusal {
+            Some(conflict @ Error::TransactionConflict { .. }) if !logs_conflict => {
+                return Ok(self.unlogged_no((shard, replica), holder, conflict));
+            }
             Some(refusal) if is_planted(PlantedBug::VoteNotLogged) => {
                 let index = replica.applied();
                 return Ok(TransactionResponse::Voted {
@@ -72,13 +87,17 @@ impl Transactions {
             }
             None => {
                 let (replica, bytes) = (replica.clone(), part.size_bytes());
-                let make = move |_| vec![(request, step(tested(&replica, part)))];
+                let make = move |_| match tested(&replica, part) {
+                    TransactionStep::Refuse(_) if !logs_conflict => Vec::new(),
+                    vote => vec![(request, step(vote))],
+                };
                 Commands::Late { bytes, make: Box::new(make) }
             }
         };
-        let applied = replica.propose_together(commands, timeout).await?.pop();
-        let Applied { index, response, .. } =
-            applied.ok_or_else(|| Error::unexpected_response("a shard"))??;
+        let Some(applied) = replica.propose_together(commands, timeout).await?.pop() else {
+            return Ok(self.unlogged_no((shard, replica), holder, Error::changed_meanwhile()));
+        };
+        let Applied { index, response, .. } = applied?;
         let (refusal, order) = vote_in(response)?;
         self.wait_queues.release(shard, holder);
         match &refusal {
@@ -87,6 +106,19 @@ impl Transactions {
             _ => 0,
         };
         Ok(TransactionResponse::Voted { index, refusal, order })
+    }
+
+    /// Refuses a part because of a conflict, without an entry.
+    fn unlogged_no(
+        &self,
+        (shard, replica): (ShardId, &Group<Shard>),
+        holder: u64,
+        conflict: Error,
+    ) -> TransactionResponse {
+        self.wait_queues.release(shard, holder);
+        self.count_conflict();
+        let (index, order) = (replica.applied(), FeedOrder::default());
+        TransactionResponse::Voted { index, refusal: Some(conflict), order }
     }
 
     /// Checks what refuses a part whatever the documents are.
