@@ -30,6 +30,10 @@ use crate::worker::QueryBounds;
 
 /// The name and address of the only node.
 const NODE_NAME: &str = Address::EMBEDDED;
+/// After how many entries a shard takes a checkpoint. An entry often has only one write here, and
+/// each checkpoint copies and writes most of the leaves that these change. The bytes of the entries
+/// are limited as in a cluster, and so is the time to apply them after a crash.
+const CHECKPOINT_ENTRIES: u64 = 50_000;
 
 /// Starts the embedded database in `path`, and waits until it can answer.
 #[inline(never)]
@@ -48,7 +52,7 @@ pub(super) fn start(
             replicas: 1,
             slow_query: None,
             workers: 1,
-            raft: RaftConfig::default(),
+            raft: RaftConfig { snapshot_after: CHECKPOINT_ENTRIES, ..RaftConfig::default() },
             queries: QueryBounds::default(),
             replace_after: REPLACE_AFTER,
             cache: PageCache::for_process(&env, cache_bytes),
