@@ -72,10 +72,11 @@ fn names_plain_text(mut name: &'static str) -> bool {
         inside.min_by_key(|inside| inside.len())
     };
 
-    while let Some(inside) = pointee(name) {
+    while name != type_name::<str>() && name != type_name::<String>() {
+        let Some(inside) = pointee(name) else { return false };
         name = inside;
     }
-    name == type_name::<str>() || name == type_name::<String>()
+    true
 }
 
 #[cfg(test)]

@@ -152,6 +152,9 @@ fn too_large() -> Error {
 
 /// False if a lambda certainly has no time, and no method of `dict` that is not called.
 fn may_change(text: &str) -> bool {
+    if !text.contains('.') && !text.contains("now") && !text.contains("date") {
+        return false;
+    }
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
     let mut rest = text;
     while let Some(start) = rest.find(is_in_word) {
