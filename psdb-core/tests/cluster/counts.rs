@@ -34,9 +34,9 @@ fn calls_of_an_embedded_database_stay_below_their_ceilings() {
     check(
         open,
         &[
-            (Call::Insert, [165.0, 30.0, 1.1, 1.0, 2.1, 1.1]),
-            (Call::CountUp, [157.0, 38.0, 1.1, 1.0, 2.1, 1.1]),
-            (Call::Transfer, [270.0, 69.0, 1.1, 2.0, 2.1, 1.1]),
+            (Call::Insert, [132.0, 23.5, 1.1, 1.0, 2.1, 1.1]),
+            (Call::CountUp, [117.0, 31.5, 1.1, 1.0, 2.1, 1.1]),
+            (Call::Transfer, [210.0, 57.5, 1.1, 2.0, 2.1, 1.1]),
             (Call::FindOne, [41.0, 3.0, 0.1, 0.0, 0.0, 0.0]),
         ],
     );
@@ -47,9 +47,9 @@ fn calls_of_three_replicas_stay_below_their_ceilings() {
     check(
         async || Cluster::builder().masters(1).seed(1).start().await,
         &[
-            (Call::Insert, [420.0, 83.0, 42.0, 3.0, 6.1, 3.1]),
-            (Call::CountUp, [393.0, 85.0, 44.0, 3.0, 6.1, 3.1]),
-            (Call::Transfer, [1790.0, 410.0, 243.0, 22.0, 18.0, 9.0]),
+            (Call::Insert, [415.0, 83.0, 42.0, 3.0, 6.1, 3.1]),
+            (Call::CountUp, [382.0, 85.0, 44.0, 3.0, 6.1, 3.1]),
+            (Call::Transfer, [1780.0, 415.0, 243.0, 22.0, 18.0, 9.0]),
             (Call::FindOne, [262.0, 43.0, 3.5, 2.4, 0.0, 0.0]),
         ],
     );

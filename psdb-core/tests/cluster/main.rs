@@ -73,6 +73,7 @@ mod sessions;
 mod slow_disk;
 mod slow_links;
 mod snapshots;
+mod solo;
 mod space;
 mod spilling;
 mod starts;

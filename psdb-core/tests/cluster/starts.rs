@@ -49,6 +49,16 @@ async fn check(disk: &SimDisk, env: &Env, files: &[String], context: &str) {
     cluster.close().await.expect("closes");
 }
 
+/// Deletes a document, inserts it again, and cuts the power while only the log has these writes.
+async fn write_and_crash(disk: &SimDisk, env: &Env, seed: u64) {
+    let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
+    let notes = cluster.client().database("notes");
+    notes.delete_one(&"0000".into()).await.expect("deletes");
+    insert(&notes, &mut Ledger::default(), 0, 1).await;
+    disk.power_loss(seed);
+    cluster.close().await.expect_err("it has no power");
+}
+
 /// Lets all tasks that are ready run once, `count` times.
 async fn turns(count: u32) {
     for _ in 0..count {
@@ -80,18 +90,24 @@ async fn an_embedded_database_may_be_stopped_at_every_step_of_its_start() {
         }
     }
 
-    let mut refused = 0;
-    for step in 1..=40 {
-        disk.fail_at(step, Fault::IoError);
-        match Cluster::open_in(env.clone(), DIR).await {
-            // A shard may have got the error, or no operation has met it yet.
-            Ok(cluster) => drop(cluster.close().await),
-            Err(_refused) => refused += 1,
+    // After a crash an opening has more steps: it repairs the end of the log, and applies it.
+    for (has_crashed, least_refused) in [(false, 4), (true, 6)] {
+        let mut refused = 0;
+        for step in 1..=40 {
+            if has_crashed {
+                write_and_crash(&disk, &env, step).await;
+            }
+            disk.fail_at(step, Fault::IoError);
+            match Cluster::open_in(env.clone(), DIR).await {
+                // A shard may have got the error, or no operation has met it yet.
+                Ok(cluster) => drop(cluster.close().await),
+                Err(_refused) => refused += 1,
+            }
+            disk.clear_faults();
+            check(&disk, &env, &files, &format!("an error at operation {step}")).await;
         }
-        disk.clear_faults();
-        check(&disk, &env, &files, &format!("an error at operation {step}")).await;
+        assert!(refused >= least_refused, "{refused} openings met the error");
     }
-    assert!(refused >= 4, "{refused} openings met the error");
 
     for millis in 0..80 {
         let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");

@@ -47,7 +47,7 @@ pub(super) async fn run(stage: &Stage) {
     };
     stage.under_faults(work, save).await;
 
-    let restored = embedded(world).await;
+    let restored = embedded(world, &SimDisk::new()).await;
     for disk in backups {
         let client = restored.client();
         client.restore_from(DIRECTORY).on_disk(disk).await.expect("restores");

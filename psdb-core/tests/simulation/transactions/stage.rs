@@ -5,7 +5,7 @@
 //!
 //! - A client is cut off from some workers in the middle of a call. Either it is dropped, or its
 //!   messages arrive after the leaders have decided without it.
-//! - A worker crashes or is paused.
+//! - A worker crashes or is paused, or an embedded database loses its power.
 //!
 //! All clients run in the task of the test, so they share their records without locks.
 
@@ -20,7 +20,7 @@ use psdb_core::env::SimDisk;
 use psdb_core::raft::RaftConfig;
 use psdb_core::testing::serializability::End;
 use psdb_core::world::FaultClass;
-use psdb_core::{Client, Cluster, Error, Outcome, Result, World};
+use psdb_core::{Address, Client, Cluster, Error, Outcome, Result, World};
 
 use crate::{RECOVERY, Setting, assert_no_mistake, eventually, short_logs};
 
@@ -35,6 +35,8 @@ pub(crate) const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 pub(crate) struct Stage {
     pub(crate) setting: Setting,
     pub(crate) is_embedded: bool,
+    /// The disk of the embedded database.
+    disk: SimDisk,
     interrupts_clients: bool,
     /// The classes of faults that the world may have.
     classes: RefCell<Vec<FaultClass>>,
@@ -46,8 +48,7 @@ pub(crate) struct Stage {
 }
 
 /// Opens an embedded database. If its disk takes no time, a lone write syncs on its own thread.
-pub(crate) async fn embedded(world: &World) -> Cluster {
-    let disk = SimDisk::new();
+pub(crate) async fn embedded(world: &World, disk: &SimDisk) -> Cluster {
     let env = world.env().with_disk(Arc::new(disk.clone()));
     let cluster = Cluster::open_in(env, "/embedded").await.expect("opens");
     disk.set_latency(Duration::from_millis(2 * world.random_below(2)));
@@ -71,8 +72,9 @@ impl Stage {
     /// A stage whose clients work for this time.
     pub(crate) async fn start_for(world: World, work: Duration) -> Stage {
         let is_embedded = world.random_below(10) == 0;
+        let disk = SimDisk::new();
         let cluster = if is_embedded {
-            embedded(&world).await
+            embedded(&world, &disk).await
         } else {
             let builder = world.cluster().masters(1).workers(3).replicas(3).shards(SHARDS);
             // Then many checkpoints and snapshots have undecided transactions.
@@ -87,6 +89,7 @@ impl Stage {
         Stage {
             setting: Setting { world, cluster, end },
             is_embedded,
+            disk,
             interrupts_clients,
             classes: RefCell::new(FaultClass::ALL.to_vec()),
             invariants: RefCell::default(),
@@ -234,12 +237,14 @@ impl Stage {
         }
     }
 
-    /// Crashes or pauses a worker for a short time.
+    /// Crashes or pauses a worker for a short time, or cuts the power of the embedded database.
     pub(crate) async fn strike_worker(&self) {
         let cluster = &self.setting.cluster;
         let worker = WORKERS[self.below(3) as usize];
         if self.is_embedded {
-            return;
+            self.disk.power_loss(self.below(u64::MAX));
+            cluster.crash(Address::EMBEDDED).await.expect("it exists");
+            return cluster.restart(Address::EMBEDDED).await.expect("opens again");
         }
         if self.one_in(3) {
             cluster.pause(worker).await.expect("it exists");

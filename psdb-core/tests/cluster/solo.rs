@@ -1,0 +1,119 @@
+//! Proves that the groups of an embedded database, which run without the Raft library, survive
+//! callers that give up, let their log go, and hand over to the library when they get members.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
+use psdb_core::{Address, Cluster, Database, DocumentId, Error, Outcome, ShardId, Worker};
+use serde_json::json;
+
+use crate::{TIMEOUT, eventually};
+
+const DIR: &str = "/d";
+const COUNT_UP: &str = "lambda d: {'n': d['n'] + 1}";
+
+/// An open database with one document, whose field `n` is 0.
+async fn counter(seed: u64) -> (Cluster, Database, SimDisk) {
+    let disk = SimDisk::with_seed(seed);
+    random::seed_thread(seed);
+    let cluster = Cluster::open_in(Env::simulated(seed, disk.clone()), DIR).await.expect("opens");
+    let counters = cluster.client().create_database("counters").await.expect("creates");
+    counters.insert_one(&json!({"_id": "a", "n": 0})).await.expect("inserts");
+    (cluster, counters, disk)
+}
+
+fn id() -> DocumentId {
+    "a".into()
+}
+
+async fn count(counters: &Database) -> u64 {
+    let found = counters.get(&id()).await.expect("reads").expect("it exists");
+    assert_eq!(found.get("n"), Some((found.version() - 1).into()));
+    found.version() - 1
+}
+
+async fn after_power_loss(cluster: Cluster, disk: &SimDisk) -> (Cluster, Database) {
+    disk.power_loss(1);
+    drop(cluster.close().await);
+    let cluster = Cluster::open_in(cluster.env().clone(), DIR).await.expect("opens");
+    let counters = cluster.client().database("counters");
+    (cluster, counters)
+}
+
+/// The entry of such a write is in the log. It has to be applied before the next one.
+#[tokio::test(start_paused = true)]
+async fn a_write_whose_caller_gives_up_during_its_sync_is_applied() {
+    let (cluster, counters, disk) = counter(1).await;
+    disk.set_latency(Duration::from_secs(5));
+    let impatient = cluster.client().with_timeout(Duration::from_secs(1)).database("counters");
+    let error = impatient.update_one(&id(), COUNT_UP).await.expect_err("the disk is slow");
+    assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
+
+    disk.set_latency(Duration::ZERO);
+    counters.update_one(&id(), COUNT_UP).await.expect("the engine still runs");
+    assert_eq!(count(&counters).await, 2);
+    let (_cluster, counters) = after_power_loss(cluster, &disk).await;
+    assert_eq!(count(&counters).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn checkpoints_keep_the_log_short() {
+    const WRITES: u64 = 200;
+    let (cluster, counters, disk) = counter(2).await;
+    let text = "x".repeat(1 << 20);
+    for n in 1..=WRITES {
+        counters.update_one(&id(), &json!({"n": n, "text": text})).await.expect("updates");
+    }
+
+    let log = Path::new(DIR).join("wal");
+    let bytes = |name| disk.open(&log.join(name), OpenMode::Read).and_then(|file| file.len());
+    let log_bytes: u64 = disk.list(&log).expect("lists").into_iter().flat_map(bytes).sum();
+    assert!(log_bytes < (WRITES << 20) * 2 / 3, "{log_bytes} bytes");
+    let (_cluster, counters) = after_power_loss(cluster, &disk).await;
+    assert_eq!(count(&counters).await, WRITES);
+}
+
+/// The library starts from the log of the other engine, also from one with entries to apply.
+#[tokio::test(start_paused = true)]
+async fn groups_get_members_when_nodes_are_added() {
+    let (cluster, counters, disk) = counter(3).await;
+    counters.update_one(&id(), COUNT_UP).await.expect("updates");
+    let (cluster, counters) = after_power_loss(cluster, &disk).await;
+
+    cluster.add_worker("worker-2").await.expect("joins");
+    cluster.add_master("master-2").await.expect("joins");
+    cluster.settle(TIMEOUT).await.expect("settles");
+    let client = cluster.client();
+    client.move_shard(ShardId(0), Address::EMBEDDED, "worker-2").await.expect("moves");
+    eventually(&cluster, "the end of the move", || async {
+        cluster.ask_workers(Worker::shards).await[Address::EMBEDDED]
+            .iter()
+            .all(|shard| shard.0 != 0)
+    })
+    .await;
+
+    assert_eq!(client.masters().await.expect("lists").len(), 2);
+    counters.update_one(&id(), COUNT_UP).await.expect("updates");
+    assert_eq!(count(&counters).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conflict_needs_no_sync() {
+    let (cluster, counters, disk) = counter(4).await;
+    let late = cluster.client().begin();
+    counters.within(&late).update_one(&id(), COUNT_UP).await.expect("plans");
+    counters.update_one(&id(), COUNT_UP).await.expect("updates");
+
+    let syncs = disk.stats().syncs;
+    let refusal = late.commit().await.expect_err("it has read an old version");
+    assert!(matches!(refusal, Error::TransactionConflict { .. }), "{refusal}");
+    assert_eq!(disk.stats().syncs, syncs);
+
+    let client = cluster.client();
+    let count_up = async |tx| counters.within(&tx).update_one(&id(), COUNT_UP).await;
+    let results = join_all((0..50).map(|_| client.transaction(count_up))).await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(count(&counters).await, 51);
+}
