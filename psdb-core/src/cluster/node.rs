@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::codec::frame;
 use crate::env::{DiskStats, Env, SimDisk, Task};
-use crate::master::{Deployment, Master, MasterOptions};
+use crate::master::{Master, MasterOptions};
 use crate::protocol::{MasterRequest, Reply, ShardResponse, WorkerTraits};
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
@@ -409,17 +409,8 @@ impl Node {
                 join: self.joins,
                 ..MasterOptions::new(name, settings.masters.clone())
             };
-            let deployment =
-                if self.is_embedded() { Deployment::Embedded } else { Deployment::Cluster };
             let (directory, transport) = (directory.clone(), transport.clone());
-            let master = Master::start_with(
-                options,
-                deployment,
-                env.clone(),
-                directory,
-                home.clone(),
-                transport,
-            );
+            let master = Master::start(options, env.clone(), directory, home.clone(), transport);
             handler.master = Some(master.await?);
         }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::retries::Sender;
 use super::service::{Answer, Loads, incomplete};
-use super::{Core, Deployment, placement};
+use super::{Core, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse,
@@ -147,7 +147,7 @@ impl Core {
         }
 
         // On one machine it gains nothing to keep databases apart.
-        if self.deployment == Deployment::Embedded {
+        if self.directory.is_embedded() {
             return Ok((0..count).map(ShardId).collect());
         }
 

@@ -126,14 +126,6 @@ impl MasterOptions {
     }
 }
 
-/// What a master is a part of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Deployment {
-    Cluster,
-    /// An embedded database. The only worker has the same directory.
-    Embedded,
-}
-
 /// A running master: a node that keeps the metadata of a cluster.
 ///
 /// [`Cluster`](crate::Cluster) starts masters for you. The example `by_hand` starts one itself, and
@@ -147,7 +139,6 @@ pub struct Master {
 /// What a master has from its start on, before it is admitted.
 struct Shared {
     options: MasterOptions,
-    deployment: Deployment,
     env: Env,
     directory: Directory,
     home: LogHome,
@@ -166,7 +157,6 @@ struct Shared {
 /// What the parts of an admitted master share.
 struct Core {
     options: MasterOptions,
-    deployment: Deployment,
     env: Env,
     directory: Directory,
     transport: Arc<dyn Transport>,
@@ -210,27 +200,23 @@ impl Master {
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Master> {
-        Master::start_with(options, Deployment::Cluster, env, directory, home, transport).await
+        Master::start_boxed(options, env, directory, home, transport).await
     }
 
-    /// As [`Master::start`], for a cluster or for an embedded database.
-    ///
     /// Not an `async fn`, which every program that calls it would compile again, with the engine.
     #[inline(never)]
-    pub(crate) fn start_with(
+    fn start_boxed(
         options: MasterOptions,
-        deployment: Deployment,
         env: Env,
         directory: Directory,
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> BoxFuture<'static, Result<Master>> {
-        Box::pin(Master::assemble(options, deployment, env, directory, home, transport))
+        Box::pin(Master::assemble(options, env, directory, home, transport))
     }
 
     async fn assemble(
         options: MasterOptions,
-        deployment: Deployment,
         env: Env,
         directory: Directory,
         home: LogHome,
@@ -243,7 +229,6 @@ impl Master {
         let (failure, _) = watch::channel(None);
         let shared = Arc::new(Shared {
             options,
-            deployment,
             env: env.clone(),
             directory,
             home,
@@ -410,7 +395,6 @@ impl Shared {
             Arc::new(Reconciler::new(env.clone(), self.transport.clone(), group.clone()));
         let core = Arc::new(Core {
             options,
-            deployment: self.deployment,
             env,
             directory: self.directory.clone(),
             transport: self.transport.clone(),

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Core;
 use super::databases::list;
 use super::health::Health;
 use super::retries::{ClientWrite, Sender};
-use super::{Core, Deployment};
 use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
@@ -258,7 +258,7 @@ impl Core {
         let known = metadata.worker(node);
         let is_registered = known.is_some_and(|worker| {
             // Starts are counted to find old copies. An embedded worker is copied with its master.
-            let is_same_start = self.deployment == Deployment::Embedded
+            let is_same_start = self.directory.is_embedded()
                 || (worker.incarnation, worker.start) == (heartbeat.incarnation, heartbeat.start);
             worker.name == heartbeat.name
                 && worker.address == heartbeat.address

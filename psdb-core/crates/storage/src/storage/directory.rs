@@ -100,6 +100,7 @@ impl Identity {
 pub struct Directory {
     env: Env,
     path: PathBuf,
+    kind: DirectoryKind,
     identity: Arc<Mutex<Identity, rank::Identity>>,
     lock: Arc<Mutex<Option<Box<dyn Send + Sync>>, rank::DirectoryLock>>,
     /// Held while a note is written, since a master and a worker may share the directory.
@@ -162,11 +163,18 @@ impl Directory {
         Ok(Directory {
             env: env.clone(),
             path: path.to_owned(),
+            kind,
             identity: Arc::new(Mutex::new(identity)),
             lock: Arc::new(Mutex::new(Some(lock))),
             write_lock: Arc::default(),
             reserve_due: Arc::new(AtomicU64::new(next_growth(is_complete, 0))),
         })
+    }
+
+    /// Whether this is an embedded database, whose master and only worker share the directory.
+    #[doc(hidden)]
+    pub fn is_embedded(&self) -> bool {
+        self.kind == DirectoryKind::Embedded
     }
 
     /// Lets the reserve follow the data, now that the log has written `logged_bytes` since the
