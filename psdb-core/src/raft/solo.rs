@@ -41,6 +41,8 @@ use crate::sorted::Gather as _;
 use crate::transport::BoxFuture;
 use crate::types::{NodeId, PlantedBug, is_planted};
 
+type Members = BTreeMap<NodeId, Member>;
+
 struct Solo {
     own: Weak<Solo>,
     env: Env,
@@ -54,7 +56,8 @@ struct Solo {
     /// Held from the append of an entry until it is applied. The entry after it is appended
     /// meanwhile, and keeps `next` while it waits here.
     applying: Turn<()>,
-    founding: Turn<()>,
+    /// Held while the group is founded or its lead is taken.
+    beginning: Turn<()>,
     is_checkpointing: AtomicBool,
     metrics: watch::Receiver<Metrics>,
     /// `None` when the engine has ended.
@@ -99,7 +102,7 @@ pub(super) async fn start(
         snapshot_after: options.config.snapshot_after,
         next: Turn::new(LogId::new(last.unwrap_or_default().leader_id, last.next_index())),
         applying: Turn::default(),
-        founding: Turn::default(),
+        beginning: Turn::default(),
         is_checkpointing: AtomicBool::new(false),
         metrics: metrics.clone(),
         reports: Mutex::new(Some(Reports { metrics: metrics_sender, roles: roles_sender })),
@@ -126,6 +129,29 @@ async fn apply_log(log: &mut LogStore, mut applier: Applier) -> Result<Option<Lo
 }
 
 impl Solo {
+    /// Runs [`Solo::begin`] to its end, also if the caller gives up.
+    async fn begin_in_task(&self, members: Option<Members>) -> Result<(), Fatal> {
+        let solo = self.own.upgrade().ok_or(Fatal::Stopped)?;
+        let begun = self.env.spawn(async move { solo.begin(members).await }).keep_running();
+        begun.await.unwrap_or(Err(Fatal::Panicked))
+    }
+
+    /// Founds the group with `members` if it has no entry, and takes the lead of a founded group.
+    async fn begin(&self, members: Option<Members>) -> Result<(), Fatal> {
+        let _beginning = self.beginning.lock().await;
+        let Metrics { running_state, state, last_applied, .. } = self.metrics.borrow().clone();
+        running_state?;
+        match (last_applied, members) {
+            (Some(_), _) if state == ServerState::Leader => return Ok(()),
+            (Some(_), _) => {}
+            (None, Some(members)) => {
+                drop(self.append(EntryPayload::Membership(members.into())).await?)
+            }
+            (None, None) => return Ok(()),
+        }
+        self.lead().await
+    }
+
     /// Takes the lead: in the term in which this replica has led last, or else in a new one.
     async fn lead(&self) -> Result<(), Fatal> {
         let mut vote = self.metrics.borrow().vote;
@@ -248,17 +274,12 @@ impl Solo {
 }
 
 impl Consensus for Solo {
-    fn found(&self, members: BTreeMap<NodeId, Member>) -> BoxFuture<'_, Result<(), FoundError>> {
+    fn found(&self, members: Members) -> BoxFuture<'_, Result<(), FoundError>> {
         Box::pin(async move {
-            let _founding = self.founding.lock().await;
-            if self.metrics.borrow().last_applied.is_some() {
-                return Ok(());
-            }
             if !members.keys().eq([&self.node]) {
                 return Err(Fatal::Stopped.into());
             }
-            self.append(EntryPayload::Membership(members.into())).await?;
-            Ok(self.lead().await?)
+            Ok(self.begin_in_task(Some(members)).await?)
         })
     }
 
@@ -278,13 +299,7 @@ impl Consensus for Solo {
     }
 
     fn elect(&self) -> BoxFuture<'_, Result<(), Fatal>> {
-        Box::pin(async move {
-            let _founding = self.founding.lock().await;
-            let waits =
-                |it: &Metrics| it.state == ServerState::Learner && it.last_applied.is_some();
-            let waits = waits(&self.metrics.borrow());
-            if waits { self.lead().await } else { self.check_running() }
-        })
+        Box::pin(self.begin_in_task(None))
     }
 
     fn checkpoint(&self) -> BoxFuture<'_, Result<(), Fatal>> {
