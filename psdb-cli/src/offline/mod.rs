@@ -105,7 +105,8 @@ fn wrong_number_of_names(names: &[&str], max_names: usize, usage: &'static str) 
 
 fn open(directory: &Path) -> Result<Offline, Failure> {
     if !directory.is_dir() {
-        let error = std::io::ErrorKind::NotFound.into();
+        let error =
+            std::io::Error::new(std::io::ErrorKind::NotFound, "the directory does not exist");
         let path = directory.display().to_string();
         return Err(Failure::File { action: "open", path, error });
     }

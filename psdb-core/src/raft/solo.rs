@@ -145,7 +145,7 @@ impl Solo {
             (Some(_), _) if state == ServerState::Leader => return Ok(()),
             (Some(_), _) => {}
             (None, Some(members)) => {
-                drop(self.append(EntryPayload::Membership(members.into())).await?)
+                self.append(EntryPayload::Membership(members.into())).await?;
             }
             (None, None) => return Ok(()),
         }

@@ -357,6 +357,8 @@ impl LeaderCaller {
     ) -> Option<Step<A>> {
         let left = deadline.elapsed_since(self.env.instant());
         if left.is_zero() {
+            let too_late = || "the timeout ended before the request was sent".to_owned().into();
+            attempts.cause.get_or_insert_with(too_late);
             return Some(Step::Next);
         }
 

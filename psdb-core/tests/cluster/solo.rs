@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
+use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
 use psdb_core::{Address, Cluster, Database, DocumentId, Error, Outcome, ShardId, Worker};
 use serde_json::json;
 
@@ -56,6 +56,20 @@ async fn a_write_whose_caller_gives_up_during_its_sync_is_applied() {
     assert_eq!(count(&counters).await, 2);
     let (_cluster, counters) = after_power_loss(cluster, &disk).await;
     assert_eq!(count(&counters).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_name_their_causes_and_no_type() {
+    let (cluster, counters, disk) = counter(5).await;
+    let hasty = cluster.client().with_timeout(Duration::ZERO).database("counters");
+    let error = hasty.update_one(&id(), COUNT_UP).await.expect_err("it has no time").to_string();
+    assert!(error.contains("the timeout ended"), "{error}");
+
+    disk.fail_at(1, Fault::IoError);
+    let error = counters.update_one(&id(), COUNT_UP).await.expect_err("the log fails");
+    for text in [error.to_string(), cluster.failed().await.to_string()] {
+        assert!(text.matches("could not write").count() == 1 && !text.contains("::"), "{text}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

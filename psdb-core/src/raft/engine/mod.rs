@@ -19,6 +19,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use openraft::AnyError;
 use serde::{Deserialize, Serialize};
 
 use crate::env::lock::{Mutex, rank};
@@ -153,6 +154,11 @@ pub(crate) type Membership = openraft::StoredMembership<NodeId, Member>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<NodeId, Member>;
 pub(crate) type Snapshot = openraft::Snapshot<Engine>;
 pub(crate) type EngineError = openraft::StorageError<NodeId>;
+
+/// The cause of an [`EngineError`]. Users read it, and `AnyError::new` adds the name of a type.
+pub(crate) fn cause(error: &dyn std::error::Error) -> AnyError {
+    AnyError::error(error)
+}
 
 /// How many bytes an entry takes in a message.
 pub(crate) trait EntrySize {

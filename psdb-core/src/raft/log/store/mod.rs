@@ -33,12 +33,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
 use tokio::sync::{oneshot, watch};
 
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
-use crate::raft::engine::{Engine, EngineError, Entry, EntrySize, LogId, Membership, Vote};
+use crate::raft::engine::{Engine, EngineError, Entry, EntrySize, LogId, Membership, Vote, cause};
 use crate::storage::{DiskRoom, FileRoom, Record, RecoveredStream, StorageError, Wal};
 use crate::transport::BoxFuture;
 use crate::types::{GroupId, LogIndex, NodeId, PlantedBug, is_planted};
@@ -464,11 +464,11 @@ impl Log {
 }
 
 fn read_failed(error: &(impl std::error::Error + 'static)) -> EngineError {
-    StorageIOError::read_logs(AnyError::new(error)).into()
+    StorageIOError::read_logs(cause(error)).into()
 }
 
 fn write_failed(error: &StorageError) -> EngineError {
-    StorageIOError::write_logs(AnyError::new(error)).into()
+    StorageIOError::write_logs(cause(error)).into()
 }
 
 impl RaftLogReader<Engine> for LogStore {
@@ -525,10 +525,7 @@ impl RaftLogStorage<Engine> for LogStore {
             self.log.lock().set_vote(*vote);
             return self.wal.submit_lazy(records).map_err(|error| write_failed(&error));
         }
-        self.wal
-            .write(records)
-            .await
-            .map_err(|error| StorageIOError::write_vote(AnyError::new(&error)))?;
+        self.wal.write(records).await.map_err(|error| StorageIOError::write_vote(cause(&error)))?;
         self.log.lock().set_vote(*vote);
         Ok(())
     }

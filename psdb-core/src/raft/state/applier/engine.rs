@@ -1,12 +1,12 @@
 //! The applier as the state machine and snapshot builder of the Raft library.
 
 use openraft::storage::RaftStateMachine;
-use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use openraft::{OptionalSend, RaftSnapshotBuilder, StorageIOError};
 
 use super::{Applier, index_of, public_error};
 use crate::raft::engine::snapshot_file::SnapshotBody;
 use crate::raft::engine::{
-    Answers, Engine, EngineError, Entry, LogId, Membership, Snapshot, SnapshotMeta,
+    Answers, Engine, EngineError, Entry, LogId, Membership, Snapshot, SnapshotMeta, cause,
 };
 use crate::raft::state::integrity::Grade;
 use crate::raft::state::replica::ReplicaState;
@@ -38,9 +38,7 @@ impl RaftStateMachine<Engine> for Applier {
         match self.apply_paced(entries).await {
             Ok(round) => Ok(round.into_answers()),
             Err((_, error)) if self.note_error(&error) => Ok(unanswered()),
-            Err((log_id, error)) => {
-                Err(StorageIOError::apply(log_id, AnyError::new(&error)).into())
-            }
+            Err((log_id, error)) => Err(StorageIOError::apply(log_id, cause(&error)).into()),
         }
     }
 
@@ -50,7 +48,7 @@ impl RaftStateMachine<Engine> for Applier {
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotBody>, EngineError> {
         let unused = std::io::Error::other("only snapshot::transfer receives snapshots");
-        Err(StorageIOError::write_snapshot(None, AnyError::new(&unused)).into())
+        Err(StorageIOError::write_snapshot(None, cause(&unused)).into())
     }
 
     async fn install_snapshot(
@@ -69,7 +67,7 @@ impl RaftStateMachine<Engine> for Applier {
         };
         self.0.place.env.blocking(work).await.map_err(|error| {
             self.fail(public_error(&self.0.place, &error));
-            StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()
+            StorageIOError::write_snapshot(Some(meta.signature()), cause(&error)).into()
         })
     }
 
@@ -87,7 +85,7 @@ impl RaftSnapshotBuilder<Engine> for Applier {
             && let Err(error) = self.checkpoint(ReplicaState::freeze).await
             && !self.note_error(&error)
         {
-            return Err(StorageIOError::write_snapshot(None, AnyError::new(&error)).into());
+            return Err(StorageIOError::write_snapshot(None, cause(&error)).into());
         }
 
         // A halted replica has no new checkpoint, or none at all. The engine ignores such a one.
