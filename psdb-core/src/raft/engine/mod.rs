@@ -1,4 +1,4 @@
-//! The engine: the Raft library with PSDB's types.
+//! The types of an engine, which is the Raft library or `solo`. `handle` has what both do.
 //!
 //! The payload of a log entry is a [`Batch`] of encoded commands. So one entry, one sync and one
 //! quorum round serve all requests that waited. The engine does not know the types of the commands,

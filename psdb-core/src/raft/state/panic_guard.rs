@@ -1,8 +1,8 @@
 //! Notices a panic inside a state machine.
 //!
-//! The engine runs the state machine in a task of its own. If that task panics, the engine does not
-//! notice it: it waits for an answer that never comes, and the replica hangs without an error. So
-//! every call of the state machine holds a [`Guard`]. When a panic drops the guard,
+//! The Raft library runs the state machine in a task of its own. If that task panics, the library
+//! does not notice it: it waits for an answer that never comes, and the replica hangs without an
+//! error. So every call of the state machine holds a [`Guard`]. When a panic drops the guard,
 //! [`PanicGuard::panicked`] returns.
 //!
 //! **Not supported:** to continue after a panic. The state may have changed in part. The next start
