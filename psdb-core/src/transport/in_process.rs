@@ -549,7 +549,7 @@ async fn carry_replies(network: &Network, from: &Address, to: &Address) {
 }
 
 fn node_stopped(to: &Address) -> TransportError {
-    TransportError::NoReply { to: to.clone(), reason: "the node has stopped".to_owned() }
+    no_reply(to, "the node has stopped".to_owned())
 }
 
 /// Waits for the delay of a message.

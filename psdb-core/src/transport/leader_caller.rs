@@ -463,6 +463,8 @@ impl Attempts {
                 self.cause = Some(format!("{} has no replica", to.described()).into());
                 Step::NotHere
             }
+
+            // The node has refused for now. Its reason is kept in case no later attempt succeeds.
             Ok(Reply::Failed(error)) if error.is_retryable() => {
                 self.uncertain |= error.outcome() == Outcome::Unknown;
                 let cause = match error.clone() {
@@ -479,6 +481,8 @@ impl Attempts {
                 return None;
             }
             Ok(Reply::Failed(error)) => Step::Failed(error),
+
+            // The node has answered, so it may have run the request.
             Err(error) => {
                 self.uncertain = true;
                 self.cause = Some(

@@ -89,7 +89,7 @@ async fn checkpoints_keep_the_log_short() {
     assert_eq!(count(&counters).await, WRITES);
 }
 
-/// The library starts from the log of the other engine, also from one with entries to apply.
+/// The Raft library starts from the log that an embedded node has written and recovered.
 #[tokio::test(start_paused = true)]
 async fn groups_get_members_when_nodes_are_added() {
     let (cluster, counters, disk) = counter(3).await;

@@ -102,8 +102,8 @@ fn attempt_timeout(Envelope { request, options }: &ShardEnvelope) -> Duration {
     }
 }
 
-/// Whether a request and its response are the same after encoding and decoding. Those of queries
-/// lose what only their own process may use.
+/// Whether a request and its response are the same after encoding and decoding. A query is not:
+/// encoding drops the parts of it that are valid only inside one process.
 fn may_stay_unencoded(request: &ShardRequest) -> bool {
     matches!(
         request,
