@@ -10,7 +10,7 @@
 //!
 //! **Not supported:** limits of size and nesting. `size` checks them.
 
-use std::iter::{empty, once};
+use std::iter::empty;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -215,13 +215,11 @@ impl Builder {
         self.bytes.resize(end + table.bytes(), 0);
         self.bytes.copy_within(open.body..end, open.body + table.bytes());
 
-        let moved = offsets.iter().map(|offset| offset + table.bytes() as u32);
-        let numbers = once(offsets.len() as u32).chain(moved).chain(order);
-        let room = &mut self.bytes[open.body..];
+        let room = &mut self.bytes[open.body..open.body + table.bytes()];
         if table.width == 2 {
-            write_numbers::<2>(room, numbers);
+            write_table::<2>(room, offsets, order);
         } else {
-            write_numbers::<4>(room, numbers);
+            write_table::<4>(room, offsets, order);
         }
         self.offsets.truncate(open.first_offset);
     }
@@ -366,12 +364,21 @@ impl Builder {
     }
 }
 
-/// Writes numbers of `WIDTH` bytes at the beginning of `room`.
-fn write_numbers<const WIDTH: usize>(room: &mut [u8], numbers: impl Iterator<Item = u32>) {
-    let places = room.as_chunks_mut::<WIDTH>().0;
-    for (place, number) in places.iter_mut().zip(numbers) {
+/// Fills `room` with a table whose numbers have `WIDTH` bytes. The items follow `room`.
+fn write_table<const WIDTH: usize>(
+    room: &mut [u8],
+    offsets: &[u32],
+    order: impl Iterator<Item = u32>,
+) {
+    let put = |place: &mut [u8; WIDTH], number: u32| {
         place.copy_from_slice(&number.to_le_bytes()[..WIDTH]);
-    }
+    };
+    let moved_by = room.len() as u32;
+    let (places, ranks) = room.as_chunks_mut::<WIDTH>().0.split_at_mut(1 + offsets.len());
+
+    put(&mut places[0], offsets.len() as u32);
+    places[1..].iter_mut().zip(offsets).for_each(|(place, offset)| put(place, offset + moved_by));
+    ranks.iter_mut().zip(order).for_each(|(place, index)| put(place, index));
 }
 
 /// The message for an object with the same name twice.
