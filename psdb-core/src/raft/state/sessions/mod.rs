@@ -239,9 +239,9 @@ impl Session {
     fn settle(&mut self, below: u64) {
         if below > self.floor {
             self.floor = below;
-            let unsettled = self.answers.split_off(&below);
-            let settled = std::mem::replace(&mut self.answers, unsettled);
-            self.bytes -= settled.values().map(answer_bytes).sum::<u64>();
+            while let Some(settled) = self.answers.first_entry().filter(|it| *it.key() < below) {
+                self.bytes -= answer_bytes(&settled.remove());
+            }
         }
     }
 
