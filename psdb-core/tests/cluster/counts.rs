@@ -4,6 +4,7 @@
 //! depend on the machine or its load. They include the simulated network, disk and trace. When a
 //! change saves steps, lower the ceiling.
 
+use psdb_core::codec::frame;
 use psdb_core::env::{Env, SimDisk, random, wake_order};
 use psdb_core::{Client, Cluster, DocumentId, Result, lambda};
 use serde_json::{Value, json};
@@ -13,8 +14,16 @@ const DATABASE: &str = "people";
 const DOCUMENTS: u64 = 500;
 /// How many calls are counted, after as many that fill the caches.
 const CALLS: u64 = 100;
-const COLUMNS: [&str; 6] =
-    ["allocations", "KiB allocated", "wake-ups", "messages", "disk writes", "syncs"];
+const COLUMNS: [&str; 8] = [
+    "allocations",
+    "KiB allocated",
+    "encodings",
+    "decodings",
+    "wake-ups",
+    "messages",
+    "disk writes",
+    "syncs",
+];
 
 #[derive(Clone, Copy, Debug)]
 enum Call {
@@ -34,10 +43,10 @@ fn calls_of_an_embedded_database_stay_below_their_ceilings() {
     check(
         open,
         &[
-            (Call::Insert, [132.0, 23.5, 1.1, 1.0, 2.1, 1.1]),
-            (Call::CountUp, [117.0, 31.5, 1.1, 1.0, 2.1, 1.1]),
-            (Call::Transfer, [210.0, 57.5, 1.1, 2.0, 2.1, 1.1]),
-            (Call::FindOne, [41.0, 3.0, 0.1, 0.0, 0.0, 0.0]),
+            (Call::Insert, [127.0, 22.5, 3.0, 1.0, 0.2, 1.0, 2.1, 1.1]),
+            (Call::CountUp, [112.0, 30.5, 3.0, 1.0, 0.2, 1.0, 2.1, 1.1]),
+            (Call::Transfer, [205.0, 56.5, 3.0, 1.0, 0.2, 2.0, 2.1, 1.1]),
+            (Call::FindOne, [41.0, 3.0, 0.0, 0.0, 0.1, 0.0, 0.0, 0.0]),
         ],
     );
 }
@@ -47,16 +56,16 @@ fn calls_of_three_replicas_stay_below_their_ceilings() {
     check(
         async || Cluster::builder().masters(1).seed(1).start().await,
         &[
-            (Call::Insert, [415.0, 83.0, 42.0, 3.0, 6.1, 3.1]),
-            (Call::CountUp, [382.0, 85.0, 44.0, 3.0, 6.1, 3.1]),
-            (Call::Transfer, [1780.0, 415.0, 243.0, 22.0, 18.0, 9.0]),
-            (Call::FindOne, [262.0, 43.0, 3.5, 2.4, 0.0, 0.0]),
+            (Call::Insert, [412.0, 81.0, 16.5, 9.5, 42.0, 3.0, 6.1, 3.1]),
+            (Call::CountUp, [380.0, 82.0, 16.5, 9.5, 44.0, 3.0, 6.1, 3.1]),
+            (Call::Transfer, [1780.0, 410.0, 80.0, 60.0, 243.0, 22.0, 18.0, 9.0]),
+            (Call::FindOne, [262.0, 43.0, 5.8, 9.6, 3.5, 2.4, 0.0, 0.0]),
         ],
     );
 }
 
 /// Compares the mean counts of each kind of call with its ceilings, in the order of [`COLUMNS`].
-fn check(start: impl AsyncFnOnce() -> Result<Cluster>, ceilings: &[(Call, [f64; 6])]) {
+fn check(start: impl AsyncFnOnce() -> Result<Cluster>, ceilings: &[(Call, [f64; 8])]) {
     let runtime = Builder::new_current_thread().enable_all().start_paused(true).build();
     let runtime = runtime.expect("a runtime");
     let cluster = runtime.block_on(start()).expect("starts");
@@ -73,13 +82,16 @@ fn check(start: impl AsyncFnOnce() -> Result<Cluster>, ceilings: &[(Call, [f64; 
 
         cluster.env().take_trace();
         let (disks, turns) = (runtime.block_on(disk_counts(&cluster)), wake_order::turns());
+        let passes = frame::passes();
         let memory = allocation_counter::measure(|| run(CALLS));
+        let [encodings, decodings] = [0, 1].map(|kind| frame::passes()[kind] - passes[kind]);
         let turns = wake_order::turns() - turns;
         let messages = cluster.env().take_trace().len() as u64;
         let [writes, syncs] = runtime.block_on(disk_counts(&cluster));
 
         let (writes, syncs) = (writes - disks[0], syncs - disks[1]);
-        let counts = [memory.count_total, memory.bytes_total >> 10, turns, messages, writes, syncs];
+        let (allocations, kib) = (memory.count_total, memory.bytes_total >> 10);
+        let counts = [allocations, kib, encodings, decodings, turns, messages, writes, syncs];
         for ((column, count), ceiling) in COLUMNS.iter().zip(counts).zip(ceilings) {
             let mean = count as f64 / CALLS as f64;
             let line = format!("{call:?}: {mean:.2} {column}, at most {ceiling}");

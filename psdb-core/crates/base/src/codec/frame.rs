@@ -47,6 +47,8 @@ thread_local! {
     /// The buffer in which frames are encoded. It is used again, so that a short frame needs only
     /// one allocation.
     static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static ENCODINGS: Cell<u64> = const { Cell::new(0) };
+    static DECODINGS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Why bytes are not a frame of the expected type.
@@ -79,6 +81,12 @@ pub enum FrameError {
 
 fn configuration() -> Configuration {
     config::standard()
+}
+
+/// How many values this thread has encoded, and how many it has decoded.
+#[doc(hidden)]
+pub fn passes() -> [u64; 2] {
+    [ENCODINGS.get(), DECODINGS.get()]
 }
 
 /// Encodes `value` into one frame.
@@ -132,6 +140,7 @@ fn write<T: Serialize>(version: u8, value: &T, bytes: &mut Vec<u8>) {
 /// Appends the payload of a frame alone, for bytes that have a checksum around them already.
 #[doc(hidden)]
 pub fn append_bare<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
+    ENCODINGS.set(ENCODINGS.get() + 1);
     bincode::serde::encode_into_std_write(value, bytes, configuration())
         .expect("PSDB's own types serialize into memory");
 }
@@ -139,6 +148,7 @@ pub fn append_bare<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
 /// Decodes what [`append_bare`] has written, and returns the bytes after it too.
 #[doc(hidden)]
 pub fn read_bare<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
+    DECODINGS.set(DECODINGS.get() + 1);
     let limited = configuration().with_limit::<DECODED_BYTES>();
     let (value, read) = bincode::serde::decode_from_slice(bytes, limited).ok()?;
     Some((value, &bytes[read..]))
@@ -163,6 +173,7 @@ pub fn version_of(bytes: &[u8]) -> Option<u8> {
 #[doc(hidden)]
 pub fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, FrameError> {
     let payload = payload_of(version, bytes)?;
+    DECODINGS.set(DECODINGS.get() + 1);
     let limited = configuration().with_limit::<DECODED_BYTES>();
     let (value, read) = bincode::serde::decode_from_slice(payload, limited)
         .map_err(|error| FrameError::Payload(error.to_string()))?;
