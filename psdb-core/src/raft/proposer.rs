@@ -29,7 +29,7 @@ use crate::env::{Env, Instant, Task, lending, task};
 use crate::protocol::TransactionLock;
 use crate::raft::config::RaftConfig;
 use crate::raft::engine::members::{group_name, leads};
-use crate::raft::engine::{Answer, Answers, Batch, LogId, Raft, Request};
+use crate::raft::engine::{Answer, Answers, Batch, LogId, Raft, Request, reason_of};
 use crate::raft::state::applier::Applier;
 use crate::raft::state::level::GroupCommand;
 use crate::transport::BoxFuture;
@@ -415,7 +415,7 @@ async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<Wai
         },
         Ok(Err(error)) => Error::Unavailable {
             what: group_name(*group),
-            reason: error.to_string(),
+            reason: reason_of(&error),
             outcome: Outcome::Unknown,
         },
         Err(error) => error,

@@ -69,6 +69,7 @@ async fn errors_name_their_causes_and_no_type() {
     let error = counters.update_one(&id(), COUNT_UP).await.expect_err("the log fails");
     for text in [error.to_string(), cluster.failed().await.to_string()] {
         assert!(text.matches("could not write").count() == 1 && !text.contains("::"), "{text}");
+        assert!(!text.contains("Logs"), "{text}");
     }
 }
 

@@ -47,5 +47,8 @@ pub(in crate::raft) fn is_majority(members: &Membership, counts: impl Fn(&NodeId
 }
 
 pub(in crate::raft) fn internal(group: GroupId, error: &dyn std::error::Error) -> Error {
-    Error::Internal { reason: format!("{}: {error}", group_name(group)), outcome: Outcome::Unknown }
+    Error::Internal {
+        reason: format!("{}: {}", group_name(group), super::reason_of(error)),
+        outcome: Outcome::Unknown,
+    }
 }

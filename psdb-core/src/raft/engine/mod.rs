@@ -160,6 +160,11 @@ pub(crate) fn cause(error: &dyn std::error::Error) -> AnyError {
     AnyError::error(error)
 }
 
+/// The text of the [`cause`] of an error of the engine, without the library's words around it.
+pub(crate) fn reason_of(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| reason_of(source))
+}
+
 /// How many bytes an entry takes in a message.
 pub(crate) trait EntrySize {
     fn size_bytes(&self) -> usize;

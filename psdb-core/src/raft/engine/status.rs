@@ -98,7 +98,7 @@ impl EngineEnd {
     pub(crate) async fn of(raft: &Raft) -> EngineEnd {
         RoleWatch::new(raft).ended().await;
         match &raft.metrics().borrow().running_state {
-            Err(Fatal::StorageError(error)) => EngineEnd::Storage(error.to_string()),
+            Err(Fatal::StorageError(error)) => EngineEnd::Storage(super::reason_of(error)),
             Err(Fatal::Panicked | Fatal::Stopped) | Ok(()) => EngineEnd::WithoutError,
         }
     }
