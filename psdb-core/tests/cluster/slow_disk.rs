@@ -7,14 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
-use psdb_core::env::{Disk, DiskStats, Env, File, OpenMode, SimDisk, Space};
+use psdb_core::env::{Env, SimDisk};
 use psdb_core::raft::{
     Group, GroupOptions, LogHome, Position, RaftConfig, StateError, StateMachine,
 };
@@ -23,166 +21,12 @@ use psdb_core::transport::in_process::Network;
 use psdb_core::{Address, GroupId, LogIndex, NodeId};
 use tokio::runtime::Runtime;
 
+use crate::support::gate::{Gate, GatedDisk};
+
 const TIMEOUT: Duration = Duration::from_mins(1);
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const DIR: &str = "/data";
 const TREE: &[u8] = b"t";
 const SMALL_CACHE_BYTES: usize = 2 << 20;
-
-/// Lets the writes and syncs of page files pass one at a time while it is shut.
-#[derive(Debug, Default)]
-struct Gate {
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    is_shut: bool,
-    /// How many operations wait at the gate.
-    waiting: usize,
-    /// How many operations may pass.
-    permits: usize,
-    /// How many operations have arrived, also while the gate was open.
-    arrived: usize,
-}
-
-impl Gate {
-    /// Waits until the gate is open or lets one operation pass.
-    fn pass(&self) {
-        let mut state = self.state.lock();
-        state.arrived += 1;
-        state.waiting += 1;
-        self.changed.notify_all();
-
-        self.changed.wait_while(&mut state, |state| state.is_shut && state.permits == 0);
-        state.permits = state.permits.saturating_sub(1);
-        state.waiting -= 1;
-        self.changed.notify_all();
-    }
-
-    fn shut(&self) {
-        self.state.lock().is_shut = true;
-    }
-
-    fn open(&self) {
-        self.state.lock().is_shut = false;
-        self.changed.notify_all();
-    }
-
-    fn let_one_pass(&self) {
-        let mut state = self.state.lock();
-        let waiting = state.waiting;
-        state.permits += 1;
-        self.changed.notify_all();
-
-        // Wait until the operation has passed. Otherwise the next call would count it again.
-        let is_there = |state: &mut State| state.permits > 0 && state.waiting >= waiting;
-        self.changed.wait_while_for(&mut state, is_there, TIMEOUT);
-    }
-
-    /// Returns `true` once an operation waits at the gate, or `false` if `is_over` is true before.
-    fn wait_for_operation(&self, is_over: impl Fn() -> bool) -> bool {
-        let mut state = self.state.lock();
-        for _ in 0..TIMEOUT.as_millis() / CHECK_INTERVAL.as_millis() {
-            if state.waiting > 0 {
-                return true;
-            }
-            if is_over() {
-                return false;
-            }
-            self.changed.wait_for(&mut state, CHECK_INTERVAL);
-        }
-        panic!("no operation arrives, and the work is not over");
-    }
-
-    fn arrived(&self) -> usize {
-        self.state.lock().arrived
-    }
-}
-
-/// A disk whose page files are behind a gate.
-#[derive(Debug)]
-struct GatedDisk {
-    disk: SimDisk,
-    gate: Arc<Gate>,
-}
-
-#[derive(Debug)]
-struct GatedFile {
-    file: Arc<dyn File>,
-    gate: Arc<Gate>,
-}
-
-impl Disk for GatedDisk {
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.create_dir_all(path)
-    }
-
-    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.disk.list(path)
-    }
-
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let file = self.disk.open(path, mode)?;
-        let is_page_file = path.starts_with("/data/groups");
-        let gated = || Arc::new(GatedFile { file: file.clone(), gate: self.gate.clone() });
-        Ok(if is_page_file { gated() } else { file })
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
-    }
-
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.disk.sync_dir(path)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        self.disk.exists(path)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        self.disk.lock(path)
-    }
-
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        self.disk.space(path)
-    }
-
-    fn stats(&self) -> DiskStats {
-        self.disk.stats()
-    }
-}
-
-impl File for GatedFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(buffer, offset)
-    }
-
-    fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        self.gate.pass();
-        self.file.write_at(data, offset)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.gate.pass();
-        self.file.sync()
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.gate.pass();
-        self.file.set_len(len)
-    }
-}
 
 /// A state machine with one tree. Every command adds entries of 1,000 bytes.
 struct Entries;
@@ -239,7 +83,7 @@ impl Run {
         let runtime = builder.worker_threads(1).enable_all().build().expect("starts");
         let gate = Arc::new(Gate::default());
         let cache = PageCache::new(cache_bytes);
-        let disk = GatedDisk { disk: SimDisk::new(), gate: gate.clone() };
+        let disk = GatedDisk { disk: SimDisk::new(), gate: gate.clone(), behind: "/data/groups" };
         let env = Env::real().with_disk(Arc::new(disk));
 
         let (home, group) = runtime.block_on(async {

@@ -1,7 +1,9 @@
 //! Proves that the groups of an embedded database, which run without the Raft library, survive
-//! callers that give up, let their log go, and hand over to the library when they get members.
+//! callers that give up, show no entry before it is durable, let their log go, and hand over to the
+//! library when they get members.
 
 use std::path::Path;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,6 +11,7 @@ use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
 use psdb_core::{Address, Cluster, Database, DocumentId, Error, Outcome, ShardId, Worker};
 use serde_json::json;
 
+use crate::support::gate::{Gate, GatedDisk};
 use crate::{TIMEOUT, eventually};
 
 const DIR: &str = "/d";
@@ -18,10 +21,15 @@ const COUNT_UP: &str = "lambda d: {'n': d['n'] + 1}";
 async fn counter(seed: u64) -> (Cluster, Database, SimDisk) {
     let disk = SimDisk::with_seed(seed);
     random::seed_thread(seed);
-    let cluster = Cluster::open_in(Env::simulated(seed, disk.clone()), DIR).await.expect("opens");
+    let (cluster, counters) = counter_in(Env::simulated(seed, disk.clone())).await;
+    (cluster, counters, disk)
+}
+
+async fn counter_in(env: Env) -> (Cluster, Database) {
+    let cluster = Cluster::open_in(env, DIR).await.expect("opens");
     let counters = cluster.client().create_database("counters").await.expect("creates");
     counters.insert_one(&json!({"_id": "a", "n": 0})).await.expect("inserts");
-    (cluster, counters, disk)
+    (cluster, counters)
 }
 
 fn id() -> DocumentId {
@@ -56,6 +64,70 @@ async fn a_write_whose_caller_gives_up_during_its_sync_is_applied() {
     assert_eq!(count(&counters).await, 2);
     let (_cluster, counters) = after_power_loss(cluster, &disk).await;
     assert_eq!(count(&counters).await, 2);
+}
+
+/// Counts up so often that the disk counts as fast, and callers sync the log themselves.
+async fn warm_up(counters: &Database) -> u64 {
+    for _ in 0..50 {
+        counters.update_one(&id(), COUNT_UP).await.expect("updates");
+    }
+    count(counters).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_reader_sees_a_write_whose_sync_has_failed() {
+    for seed in 0..8 {
+        let (cluster, counters, disk) = counter(seed).await;
+        let before = warm_up(&counters).await;
+        disk.fail_at(1, Fault::SyncError);
+        let error = counters.update_one(&id(), COUNT_UP).await.expect_err("the sync fails");
+        assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
+
+        let hasty = cluster.client().with_timeout(Duration::from_secs(1)).database("counters");
+        let seen = hasty.get(&id()).await.ok().flatten().map(|found| found.version() - 1);
+        assert!(seen.is_none_or(|seen| seen == before), "{seen:?} after {before}");
+        let (_cluster, counters) = after_power_loss(cluster, &disk).await;
+        assert!((before..=before + 1).contains(&count(&counters).await));
+    }
+}
+
+/// The write begins after a timer, so the thread that blocks is the one that has polled the timers.
+#[test]
+fn a_stalled_sync_delays_no_reader_and_no_timeout() {
+    for writers in [1, 2] {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(2).enable_all().build().expect("starts");
+        let gate = Arc::new(Gate::default());
+        let disk = GatedDisk { disk: SimDisk::new(), gate: gate.clone(), behind: "/d/wal" };
+        let env = Env::real().with_disk(Arc::new(disk));
+        let (cluster, counters) = runtime.block_on(counter_in(env.clone()));
+        let before = runtime.block_on(warm_up(&counters));
+
+        gate.shut();
+        let stalled = counters.clone();
+        let writes = runtime.spawn(async move {
+            env.sleep(Duration::from_millis(20)).await;
+            join_all((0..writers).map(|_| stalled.update_one(&id(), COUNT_UP).into_future())).await
+        });
+        gate.wait_for_operation(|| false);
+
+        let hasty = cluster.client().with_timeout(Duration::from_millis(50)).database("counters");
+        let (answer, answered) = mpsc::channel();
+        let seen = std::thread::scope(|threads| {
+            let others = async { (count(&counters).await, hasty.insert_one(&json!({})).await) };
+            threads.spawn(|| answer.send(runtime.block_on(others)));
+            let seen = answered.recv_timeout(TIMEOUT);
+            gate.open();
+            seen
+        });
+
+        let (seen, insertion) = seen.expect("they do not wait for the disk");
+        assert_eq!(seen, before);
+        assert_eq!(insertion.expect_err("its time is over").outcome(), Outcome::Unknown);
+        assert!(runtime.block_on(writes).expect("no panic").iter().all(Result::is_ok));
+        assert_eq!(runtime.block_on(count(&counters)), before + writers);
+        runtime.block_on(cluster.close()).expect("closes");
+    }
 }
 
 #[tokio::test(start_paused = true)]

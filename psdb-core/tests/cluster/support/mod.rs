@@ -1,4 +1,5 @@
-//! Clients and random documents for several cluster tests.
+//! Clients, disks and random documents for several cluster tests.
 
+pub(super) mod gate;
 pub(super) mod lost_replies;
 pub(super) mod writers;

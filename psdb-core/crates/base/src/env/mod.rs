@@ -13,6 +13,7 @@
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
 //!     -- cores        spare threads for the parts of a scan
 //!     -- lending      tasks that run on the thread of the caller that they work for
+//!     -- stall_watch  keeps the runtime going if such a thread waits for a disk that stalls
 //!     -- wall_clock   whether this node's clock is right; one for each node, like the disk
 //!     -- virtual_time a runtime whose clock jumps to the next event
 //!     -- wake_order   the order of its tasks
@@ -61,6 +62,7 @@ pub mod lending;
 #[doc(hidden)]
 pub mod request;
 mod scratch;
+mod stall_watch;
 mod stop;
 mod system;
 mod trace;
@@ -96,6 +98,7 @@ pub use instant::{Instant, sleep, sleep_until, timeout, timeout_at};
 pub use instant::{Sleep, Timeout};
 pub use real_disk::RealDisk;
 pub use request::within_request;
+pub use stall_watch::{StallWatch, WatchedStep};
 pub use stop::Stop;
 
 use crate::types::{DocumentId, Timestamp};

@@ -15,7 +15,8 @@
 //! On a fast disk these switches take half as long as the sync. So a *brief* batch is written
 //! without them: steps 2 to 4 run on the thread that its caller has lent (`env::lending`). A batch
 //! is brief if it is small and the last syncs were fast on average. So a disk that stalls blocks
-//! that thread once, and not again until some syncs in a row have been fast.
+//! that thread once, and not again until some syncs in a row have been fast. The other threads of
+//! its runtime go on meanwhile ([`StallWatch`]).
 //!
 //! Invariants:
 //! 1. A caller is answered only after its batch is durable.
@@ -40,7 +41,7 @@ use super::queue::{Submission, Work};
 use super::record::{Record, encode_checkpoint, encode_repeat, encode_seal, repeat_bytes};
 use super::segment::{Segment, SegmentHeader, file_name};
 use super::{DirectoryLock, Shared, WalOptions};
-use crate::env::{Env, File};
+use crate::env::{Env, File, StallWatch};
 use crate::storage::LOG_TARGET;
 use crate::storage::headroom::is_scarce;
 use crate::storage::{DiskRoom, StorageError};
@@ -110,13 +111,17 @@ pub(super) async fn run(mut writer: Writer, shared: Arc<Shared>) {
     let env = writer.env.clone();
     // Where blocking work runs on the only thread, the writer must not wait there.
     let idle_timeout = (!env.blocks_inline()).then_some(IDLE_TIMEOUT);
+    let mut stalls = StallWatch::default();
     loop {
         let work = match shared.queue.next().await {
-            Work::Batch(batch) if writer.is_brief(&batch) => match writer.commit(batch) {
-                Ok(()) if writer.needs_maintenance() => None,
-                Ok(()) => continue,
-                Err(Failure { batch, error }) => return fail(&shared, batch, error),
-            },
+            Work::Batch(batch) if writer.is_brief(&batch) => {
+                let _watched = stalls.begin();
+                match writer.commit(batch) {
+                    Ok(()) if writer.needs_maintenance() => None,
+                    Ok(()) => continue,
+                    Err(Failure { batch, error }) => return fail(&shared, batch, error),
+                }
+            }
             work => Some(work),
         };
         let (returned, ended) = env
