@@ -30,6 +30,7 @@ use crate::protocol::TransactionLock;
 use crate::raft::config::RaftConfig;
 use crate::raft::engine::members::{group_name, leads};
 use crate::raft::engine::{Answer, Answers, Batch, LogId, Raft, Request, reason_of};
+use crate::raft::log::store::LogStore;
 use crate::raft::state::applier::Applier;
 use crate::raft::state::level::GroupCommand;
 use crate::transport::BoxFuture;
@@ -161,7 +162,7 @@ impl Proposer {
     pub(crate) fn start(
         env: &Env,
         group: GroupId,
-        (raft, applier): (Raft, Applier),
+        (raft, applier, log): (Raft, Applier, LogStore),
         config: &RaftConfig,
         gate: Gate,
     ) -> Proposer {
@@ -169,7 +170,7 @@ impl Proposer {
         let quorum =
             QuorumWatch { env: env.clone(), group, raft, max_silence: 2 * config.election_max };
         let batcher =
-            Batcher { quorum: quorum.clone(), applier, waiting, config: config.clone(), gate };
+            Batcher { quorum: quorum.clone(), applier, log, waiting, config: config.clone(), gate };
         let task = lending::spawn(batcher.run());
         Proposer { queue, quorum, limit: config.waiting_requests, _task: task }
     }
@@ -241,6 +242,7 @@ fn stopped(group: GroupId, outcome: Outcome) -> Error {
 struct Batcher {
     quorum: QuorumWatch,
     applier: Applier,
+    log: LogStore,
     waiting: mpsc::Receiver<WaitingProposal>,
     config: RaftConfig,
     gate: Gate,
@@ -262,9 +264,10 @@ impl Batcher {
                 },
             };
 
-            if was_shared {
+            let lends = self.lends_thread();
+            if was_shared || lends {
                 // The callers of the last entry may be about to propose again. Without them, they
-                // would have to wait for two entries.
+                // would have to wait for two entries. And none may be waiting for a lent thread.
                 task::yield_now().await;
             }
             let is_large = is_bulk(std::slice::from_ref(&first));
@@ -295,9 +298,18 @@ impl Batcher {
                 if let Some(earlier) = earlier.take() {
                     earlier.await;
                 }
-                write_entry(&self.quorum, &self.applier, batch).await;
+                let write = pin!(write_entry(&self.quorum, &self.applier, batch));
+                if lends { lending::lend_thread(write).await } else { write.await }
             }
         }
+    }
+
+    /// Whether this task lends its own thread to the writer of the log. Without the Raft library it
+    /// would only wait. But groups that write at the same time have to share their syncs.
+    fn lends_thread(&self) -> bool {
+        self.quorum.raft.library().is_none()
+            && !lending::is_thread_lent()
+            && self.log.is_only_writer()
     }
 
     /// Takes the proposals that wait, up to the limits of a batch. Also returns the first one that

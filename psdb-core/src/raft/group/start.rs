@@ -172,8 +172,13 @@ fn run(
 
     // Requests.
     let gate = Gate::default();
-    let proposer =
-        Proposer::start(env, group, (raft.clone(), applier.clone()), config, gate.clone());
+    let proposer = Proposer::start(
+        env,
+        group,
+        (raft.clone(), applier.clone(), log.clone()),
+        config,
+        gate.clone(),
+    );
     let proposer = Arc::new(proposer);
     let barrier =
         ReadBarrier::start(env, group, raft.clone(), (log.clone(), end), config, gate.clone());

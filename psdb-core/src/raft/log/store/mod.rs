@@ -240,12 +240,13 @@ impl LogStore {
         LogIndex(log.purged.max(log.purge_allowed).map_or(0, |id| id.index))
     }
 
-    /// Returns the first entries of a range, as many as one message has; none after an error.
-    pub(crate) async fn committed_entries(&self, range: Range<u64>) -> Vec<Entry> {
-        self.entries(range, self.bounds.message).await.unwrap_or_default()
+    /// Returns whether no other group has written to the shared log lately.
+    pub(crate) fn is_only_writer(&self) -> bool {
+        self.wal.is_only_writer(self.stream)
     }
 
-    /// As [`LogStore::committed_entries`], but the first entry of the range has to be there.
+    /// Returns the first entries of a range, as many as one message has. The first one has to be
+    /// there.
     pub(crate) async fn some_entries(&self, range: Range<u64>) -> Result<Vec<Entry>, EngineError> {
         let first = range.start;
         let entries = self.entries(range, self.bounds.message).await?;

@@ -71,11 +71,10 @@ impl Applier {
     ) -> Result<ReplicaState, StateError> {
         while new.applied() != last {
             let next = new.applied().map_or(0, |id| id.index + 1);
-            let entries = self.0.log.committed_entries(next..index_of(last).0 + 1).await;
-            if entries.first().is_none_or(|first| first.log_id.index != next) {
+            let Ok(entries) = self.0.log.some_entries(next..index_of(last).0 + 1).await else {
                 let reason = format!("the log lacks entry {next}, which follows the snapshot");
                 return Err(StorageError::Refused { reason }.into());
-            }
+            };
             let limits = self.0.limits;
             let work = move || new.apply(entries, limits).map(|_answers| new).map_err(|(_, it)| it);
             new = self.0.place.env.blocking(work).await?;

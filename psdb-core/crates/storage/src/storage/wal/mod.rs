@@ -365,6 +365,12 @@ impl Wal {
         self.handle.shared.queue.push(records, false, Completion::new(done));
     }
 
+    /// Whether no other stream has been written lately, so that none would share a sync with it.
+    #[doc(hidden)]
+    pub fn is_only_writer(&self, stream: u64) -> bool {
+        self.handle.shared.queue.has_only(stream)
+    }
+
     /// Queues `records` without a sync of their own. They are written with the next call of
     /// [`Wal::submit`], when they fill a whole batch, or by [`Wal::close`]. A crash before that
     /// loses them.

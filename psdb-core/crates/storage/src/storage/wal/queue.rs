@@ -27,6 +27,8 @@ use crate::storage::StorageError;
 
 /// The most bytes of a slot or of a purge's note: 1 MiB, since every segment repeats them.
 const MAX_SLOT_BYTES: usize = 1 << 20;
+/// After this many submissions in a row, a stream probably has the log to itself.
+const ONLY_STREAM_AFTER: u32 = 8;
 
 type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
@@ -106,6 +108,8 @@ struct State {
     closers: Vec<Completion>,
     /// Whether the writer waits on its blocking thread, not in its task.
     writer_blocks: bool,
+    /// The stream of the last submission for which a caller has waited, and of how many in a row.
+    streak: (u64, u32),
 }
 
 /// The queue between submitters and the writer.
@@ -129,6 +133,7 @@ impl Queue {
             planned,
             closers: Vec::new(),
             writer_blocks: false,
+            streak: (0, 0),
         };
         Queue {
             state: Mutex::new(state),
@@ -141,6 +146,11 @@ impl Queue {
     /// The encoded bytes in the queue.
     pub(super) fn bytes(&self) -> usize {
         self.state.lock().bytes
+    }
+
+    /// Whether the last submissions were all for this stream.
+    pub(super) fn has_only(&self, stream: u64) -> bool {
+        self.state.lock().streak_of(stream) >= ONLY_STREAM_AFTER
     }
 
     /// Queues records and calls `done` when they are durable. If they are refused, calls `done` at
@@ -174,6 +184,10 @@ impl Queue {
             Phase::Poisoned => return Err(StorageError::Poisoned),
         }
         state.plan(&records).map_err(|reason| StorageError::Refused { reason })?;
+
+        if let (Some(_), Some(stream)) = (&done, records.first().map(Record::stream)) {
+            state.streak = (stream, state.streak_of(stream).saturating_add(1));
+        }
 
         let has_lender = done.is_some() && is_thread_lent();
         let submission = Submission { records, done: done.take(), bytes, has_lender, is_probe };
@@ -269,6 +283,10 @@ impl Queue {
 }
 
 impl State {
+    fn streak_of(&self, stream: u64) -> u32 {
+        if self.streak.0 == stream { self.streak.1 } else { 0 }
+    }
+
     /// Applies `records` to the planned bounds: all of them, or none if one is refused.
     fn plan(&mut self, records: &[Record]) -> Result<(), String> {
         let mut before: Vec<(u64, Option<Bounds>)> = Vec::new();
