@@ -35,6 +35,11 @@ use crate::types::{DatabaseId, Error, Result, ShardId, validate_document_id};
 const MAX_MUTATIONS: usize = 10_000;
 /// The largest restored document. Release 0.1.1 has stored none that is larger.
 const RESTORED_BYTES: usize = 105 << 20;
+/// After this many writes in a row that were alone, the next one probably is too.
+const STEADY_WRITES: usize = 32;
+/// One of this many such writes yields to look for others. A yield wakes another thread of the
+/// runtime, which takes longer than most steps of a write.
+const YIELD_INTERVAL: usize = 8;
 
 /// A write that this worker has received.
 #[derive(Clone, Copy)]
@@ -60,6 +65,8 @@ pub(super) struct LocalWrites {
     count: AtomicUsize,
     /// Whether a write waits to see if others begin.
     is_gathering: AtomicBool,
+    /// How many writes in a row were alone.
+    alone_in_a_row: AtomicUsize,
 }
 
 /// Counts a write until this is dropped.
@@ -75,18 +82,24 @@ impl LocalWrites {
 impl LocalWrite<'_> {
     /// Whether no other write is under way or about to begin.
     async fn is_alone(&self) -> bool {
-        let LocalWrites { count, is_gathering } = self.0;
+        let LocalWrites { count, is_gathering, alone_in_a_row } = self.0;
         let is_alone = || count.load(Ordering::Relaxed) == 1;
-        if !is_alone() && !is_gathering.load(Ordering::Relaxed) {
-            return false;
-        }
+        let streak = alone_in_a_row.load(Ordering::Relaxed);
+        let looks_for_others = streak < STEADY_WRITES || streak.is_multiple_of(YIELD_INTERVAL);
 
         // Other callers on this thread come first. Otherwise each would be done before the next
         // begins. They wait here too, so that all share one log entry.
-        is_gathering.store(true, Ordering::Relaxed);
-        task::yield_now().await;
-        is_gathering.store(false, Ordering::Relaxed);
-        is_alone()
+        let waits =
+            if is_alone() { looks_for_others } else { is_gathering.load(Ordering::Relaxed) };
+        if waits {
+            is_gathering.store(true, Ordering::Relaxed);
+            task::yield_now().await;
+            is_gathering.store(false, Ordering::Relaxed);
+        }
+
+        let is_alone = is_alone();
+        alone_in_a_row.store(if is_alone { streak.wrapping_add(1) } else { 0 }, Ordering::Relaxed);
+        is_alone
     }
 }
 

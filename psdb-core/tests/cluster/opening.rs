@@ -198,6 +198,38 @@ async fn callers_on_one_thread_share_syncs() {
     let inserted = join_all((0..6).map(|_| notes.insert_one(&note))).await;
     assert!(inserted.iter().all(Result::is_ok));
     assert_eq!(disk.stats().syncs - before, 2);
+
+    // After many lone writes, only one in eight looks for other callers.
+    for lone_writes in 100..108 {
+        for _ in 0..lone_writes {
+            notes.insert_one(&note).await.expect("inserts");
+        }
+        let before = disk.stats().syncs;
+        let inserted = join_all((0..25).map(|_| notes.insert_one(&note))).await;
+        assert!(inserted.iter().all(Result::is_ok));
+        let syncs = disk.stats().syncs - before;
+        assert!(syncs <= 12, "{syncs} syncs after {lone_writes} lone writes");
+    }
+}
+
+/// Each shard would sync its own vote if its proposer wrote the batch.
+#[tokio::test(start_paused = true)]
+async fn shards_that_write_together_share_syncs() {
+    let (env, disk) = new_disk(7);
+    let cluster = open(&env).await;
+    let notes = cluster.client().create_database("spread").shards(4).await.expect("creates");
+    let batch = vec![json!({"n": 1}); 40];
+    let ten_batches = async || {
+        let before = disk.stats().syncs;
+        for _ in 0..10 {
+            notes.insert_all(&batch).await.expect("inserts");
+        }
+        disk.stats().syncs - before
+    };
+
+    ten_batches().await;
+    let syncs = ten_batches().await;
+    assert!(syncs < 20, "{syncs} syncs for 10 writes to 4 shards each");
 }
 
 /// A task that outlived `close` would keep files open, and a loop could use up the descriptors.
