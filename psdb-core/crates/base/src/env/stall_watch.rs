@@ -97,6 +97,7 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+    use crate::env::{sleep, timeout};
 
     const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -107,27 +108,28 @@ mod tests {
         let mut watch = StallWatch::default();
 
         for _ in 0..3 {
+            let (begin, has_begun) = mpsc::channel();
             let (end, has_ended) = mpsc::channel();
-            runtime.spawn(async move {
-                tokio::time::sleep(6 * INTERVAL).await;
-                end.send(()).unwrap();
-            });
             let stall = runtime.spawn(async move {
                 // The thread that polls the timers goes on with this task.
-                tokio::time::sleep(3 * INTERVAL).await;
+                sleep(INTERVAL).await;
                 let step = watch.begin();
+                begin.send(()).unwrap();
                 has_ended.recv_timeout(PATIENCE).unwrap();
                 drop(step);
                 watch
             });
+            has_begun.recv().unwrap();
+            runtime.block_on(async { sleep(INTERVAL).await });
+            end.send(()).unwrap();
             watch = runtime.block_on(stall).unwrap();
 
-            let is_alone = async {
+            let thread_ends = async {
                 while Arc::strong_count(&watch.0) > 1 {
-                    tokio::time::sleep(INTERVAL).await;
+                    sleep(INTERVAL).await;
                 }
             };
-            runtime.block_on(async { tokio::time::timeout(PATIENCE, is_alone).await }).unwrap();
+            runtime.block_on(async { timeout(PATIENCE, thread_ends).await }).unwrap();
         }
     }
 }
