@@ -73,6 +73,14 @@ pub(super) struct LocalWrites {
 struct LocalWrite<'a>(&'a LocalWrites);
 
 impl LocalWrites {
+    /// Makes the next writes yield. A connection polls its message once itself, and must not wait
+    /// for the disk in that poll: it would read no other request meanwhile.
+    pub(super) fn note_message(&self) {
+        if self.alone_in_a_row.load(Ordering::Relaxed) > 0 {
+            self.alone_in_a_row.store(0, Ordering::Relaxed);
+        }
+    }
+
     fn begin(&self) -> LocalWrite<'_> {
         self.count.fetch_add(1, Ordering::Relaxed);
         LocalWrite(self)
@@ -290,4 +298,37 @@ pub(super) fn check_count(count: usize) -> Result<()> {
     }
     let reason = format!("{count} operations in one write; the limit is {MAX_MUTATIONS}");
     Err(Error::InvalidRequest { reason })
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves which lone writes yield before they lend their thread.
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_steady_writer_rarely_yields_but_a_message_always_does() {
+        let writes = LocalWrites::default();
+        let yields = async |count, are_messages| {
+            let mut yields = 0;
+            for _ in 0..count {
+                if are_messages {
+                    writes.note_message();
+                }
+                let write = writes.begin();
+                let mut is_alone = pin!(write.is_alone());
+                if is_alone.as_mut().now_or_never().is_none() {
+                    yields += 1;
+                    assert!(is_alone.await);
+                }
+            }
+            yields
+        };
+
+        assert_eq!(yields(32, false).await, 32);
+        assert_eq!(yields(80, false).await, 10);
+        assert_eq!(yields(80, true).await, 80);
+    }
 }

@@ -61,6 +61,7 @@ impl Core {
             },
         };
 
+        self.local_writes.note_message();
         let request = || {
             let decoded = ShardEnvelope::from_frame(&message.body);
             decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
