@@ -162,7 +162,7 @@ pub(crate) fn cause(error: &dyn std::error::Error) -> AnyError {
 
 /// The text of the [`cause`] of an error of the engine, without the library's words around it.
 pub(crate) fn reason_of(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), |source| reason_of(source))
+    error.source().map_or_else(|| error.to_string(), reason_of)
 }
 
 /// How many bytes an entry takes in a message.
