@@ -267,7 +267,8 @@ impl Batcher {
             let lends = self.lends_thread();
             if was_shared || lends {
                 // The callers of the last entry may be about to propose again. Without them, they
-                // would have to wait for two entries. And none may be waiting for a lent thread.
+                // would have to wait for two entries. Also, tasks that wait for this thread have to
+                // run before a sync blocks it.
                 task::yield_now().await;
             }
             let is_large = is_bulk(std::slice::from_ref(&first));

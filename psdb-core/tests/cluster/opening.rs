@@ -212,7 +212,7 @@ async fn callers_on_one_thread_share_syncs() {
     }
 }
 
-/// Each shard would sync its own vote if its proposer wrote the batch.
+/// Each shard would sync its own entry if its proposer wrote the batch.
 #[tokio::test(start_paused = true)]
 async fn shards_that_write_together_share_syncs() {
     let (env, disk) = new_disk(7);

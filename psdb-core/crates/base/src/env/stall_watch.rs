@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// The time between two looks. A step that both of them find has stalled.
+/// The time between two checks. A step that is running at both has stalled.
 const INTERVAL: Duration = Duration::from_millis(10);
-/// After this many looks without a step, the watching thread ends.
+/// After this many checks without a step, the watching thread ends.
 const IDLE_LOOKS: u32 = 10;
 
 /// Watches the blocking steps of one task.

@@ -240,7 +240,7 @@ impl LogStore {
         LogIndex(log.purged.max(log.purge_allowed).map_or(0, |id| id.index))
     }
 
-    /// Returns whether no other group has written to the shared log lately.
+    /// Returns whether the last writes to the shared log were all of this group.
     pub(crate) fn is_only_writer(&self) -> bool {
         self.wal.is_only_writer(self.stream)
     }

@@ -365,7 +365,8 @@ impl Wal {
         self.handle.shared.queue.push(records, false, Completion::new(done));
     }
 
-    /// Whether no other stream has been written lately, so that none would share a sync with it.
+    /// Whether the last submissions were all for this stream. Then probably no other stream would
+    /// share a sync with it.
     #[doc(hidden)]
     pub fn is_only_writer(&self, stream: u64) -> bool {
         self.handle.shared.queue.has_only(stream)

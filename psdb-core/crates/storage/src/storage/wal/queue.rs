@@ -108,7 +108,8 @@ struct State {
     closers: Vec<Completion>,
     /// Whether the writer waits on its blocking thread, not in its task.
     writer_blocks: bool,
-    /// The stream of the last submission for which a caller has waited, and of how many in a row.
+    /// The stream of the last submission for which a caller has waited, and how many of these
+    /// submissions in a row were for that stream.
     streak: (u64, u32),
 }
 
