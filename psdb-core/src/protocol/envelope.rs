@@ -131,6 +131,17 @@ pub fn is_feed_poll(body: &[u8]) -> bool {
     bits.is_some_and(|(bits, _)| bits & FEED_POLL != 0)
 }
 
+/// A number that all messages to a shard with the same variant of request have. Like
+/// [`is_feed_poll`], it is only a hint.
+#[doc(hidden)]
+pub fn kind_of_request(body: &[u8]) -> Option<u8> {
+    let payload = frame::unchecked_payload(body);
+    if frame::version_of(body) != Some(ENVELOPE_VERSION) {
+        return payload.first().copied();
+    }
+    frame::read_bare::<(u64, u8)>(payload).map(|((_bits, variant), _)| variant)
+}
+
 /// The payload of the frame of an envelope: its bits, its request and its options.
 struct Payload<'a, R>(u64, &'a Envelope<R>);
 
@@ -279,6 +290,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_kind_of_a_request_does_not_depend_on_its_options() {
+        let kind = |envelope: ShardEnvelope| kind_of_request(&envelope.to_frame()).unwrap();
+        assert_eq!(kind(count()), kind(count().request.into()));
+        assert_eq!(kind(count()), kind(count().reading(ReadFrom::Pinned(4))));
+        assert_ne!(kind(count()), kind(ShardRequest::ReadIndex.into()));
     }
 
     #[test]

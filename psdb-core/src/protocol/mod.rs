@@ -54,7 +54,7 @@ pub(crate) use constraint::VIOLATOR_EXAMPLES;
 pub use constraint::{ConstraintRequest, ConstraintResponse};
 pub use definition::{Definition, DefinitionName, Pending};
 pub(crate) use envelope::ReadFrom;
-pub use envelope::{Envelope, RequestOptions, ShardEnvelope, is_feed_poll};
+pub use envelope::{Envelope, RequestOptions, ShardEnvelope, is_feed_poll, kind_of_request};
 pub(crate) use feed::SNAPSHOT_PAGE_BYTES;
 pub use feed::{
     Clearing, FeedOrder, FeedPage, FeedRequest, FeedSettings, FeedState, Stamp, Wanted,
