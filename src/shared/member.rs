@@ -29,9 +29,9 @@ use super::connection::OwnerConnection;
 use super::directory::{
     LockAttempt, ROOT, SharedDirectory, SocketFile, may_join, own_user, refusal,
 };
-use super::frame::{self, Greeting};
+use super::frame::Greeting;
 use super::route::{Publisher, RouteState};
-use super::{OpenOptions, server};
+use super::{OpenOptions, server, socket};
 use crate::transport::check_protocol;
 
 /// The first pause between two attempts. Each further one is twice as long.
@@ -204,7 +204,10 @@ impl DirectoryMember {
             Ok(owner) => owner.uid(),
             Err(error) => return Ok(error),
         };
-        let (mut reader, writer) = frame::split(stream);
+        let (mut reader, writer) = match socket::split(stream) {
+            Ok(halves) => halves,
+            Err(error) => return Ok(error),
+        };
 
         loop {
             let greeting: Greeting = match timeout(self.silence_left(), reader.read()).await {
@@ -228,10 +231,10 @@ impl DirectoryMember {
         self.number = self.directory.number().await?;
         self.pause = FIRST_PAUSE;
 
-        let (connection, queued) = OwnerConnection::new(self.env.clone());
+        let (connection, queued) = OwnerConnection::new(self.env.clone(), (reader, writer));
         let connection = Arc::new(connection);
         self.publisher.publish(RouteState::Joined(connection.clone()));
-        let ended = connection.run(queued, reader, writer).await;
+        let ended = connection.run(queued).await;
         Ok(ended.err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into()))
     }
 

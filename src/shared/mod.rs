@@ -17,6 +17,7 @@
 //! | `route` | the transport of the client |
 //! | `server`, `connection` | the two ends of the socket |
 //! | `frame` | what they send |
+//! | `socket`, `spin` | how they send it, and wait for it |
 //!
 //! Invariant: the owner is a `Cluster` that has the lock of the directory. No process ever takes
 //! that lock from another, so there are never two owners.
@@ -37,6 +38,10 @@ mod place;
 mod route;
 #[cfg(unix)]
 mod server;
+#[cfg(unix)]
+mod socket;
+#[cfg(unix)]
+mod spin;
 
 use std::fmt;
 use std::path::Path;

@@ -92,17 +92,18 @@ impl OwnerRoute {
         self.generation != fork::generation()
     }
 
-    async fn call_owner(&self, to: Address, message: Message) -> Result<Bytes, TransportError> {
+    async fn call_owner(&self, to: Address, mut message: Message) -> Result<Bytes, TransportError> {
         let not_sent = |reason| Err(TransportError::NotSent { to: to.clone(), reason });
         if let Some(reason) = self.has_ended() {
             return not_sent(reason);
         }
 
-        let begun = Instant::now();
-        let found = self.until(|state| !matches!(state, RouteState::Searching(_)));
-        let _still_searching = timeout(message.timeout, found).await;
-        let left = message.timeout.saturating_sub(Instant::now().elapsed_since(begun));
-        let message = Message { timeout: left, ..message };
+        let is_found = |state: &RouteState| !matches!(state, RouteState::Searching(_));
+        if !is_found(&self.state.borrow().1) {
+            let begun = Instant::now();
+            let _still_searching = timeout(message.timeout, Box::pin(self.until(is_found))).await;
+            message.timeout = message.timeout.saturating_sub(Instant::now().elapsed_since(begun));
+        }
 
         let state = self.state.borrow().1.clone();
         match state {

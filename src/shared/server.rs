@@ -4,14 +4,19 @@
 //! 1. Each connection has its own bounds. So a process that does not read delays only itself.
 //! 2. The requests of a connection stop when it ends, and all stop when the server is dropped.
 //! 3. Polls of feeds have separate bounds, so no other request waits for them.
+//!
+//! After an answer that needed no waiting, the task of a connection spins for the next request,
+//! unless it has to share the owner with other connections.
 
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use psdb_core::env::{sleep, timeout};
+use prost::Message as _;
+use psdb_core::env::{Instant, sleep, timeout};
 use psdb_core::transport::{Message, Service, Transport};
 use psdb_core::{Address, GroupId};
 use tokio::net::{UnixListener, UnixStream};
@@ -19,7 +24,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::directory::may_join;
-use super::frame::{self, FrameReader, FrameWriter, Greeting, ReplyFrame};
+use super::frame::{self, Greeting, ReplyFrame};
+use super::socket::{self, FrameReader, FrameWriter};
+use super::spin::Spin;
 use crate::proto::internal::{self as proto, reply};
 use crate::transport::{PROTOCOL, VERSION, is_feed_poll};
 
@@ -31,6 +38,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const BUDGET_BYTES: usize = 128 << 20;
 /// As how many bytes a small request counts.
 const MIN_REQUEST_BYTES: usize = 8 << 10;
+/// A connection has the owner to itself after this many requests in a row.
+const ALONE_REQUESTS: u64 = 64;
+/// How long a connection spins for its next request.
+const REQUEST_SPIN: Duration = Duration::from_micros(60);
+/// After this time, a connection that spins lets the other tasks of its thread run.
+const LONGEST_TURN: Duration = Duration::from_micros(300);
 
 /// The way to the cluster, once that is open.
 pub(super) type ServedCluster = watch::Receiver<Option<Arc<dyn Transport>>>;
@@ -41,12 +54,55 @@ struct Unsent {
     _shares: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
+/// Decides when a connection spins for its next request.
+#[derive(Default)]
+struct Spinner {
+    /// The number of requests of all connections.
+    requests: Arc<AtomicU64>,
+    /// That number after the last request of this connection.
+    seen: u64,
+    /// How many requests in a row were of this connection.
+    in_a_row: u64,
+    spin: Spin,
+    /// When the task has begun to keep its thread.
+    since: Option<Instant>,
+}
+
+impl Spinner {
+    fn count_request(&mut self) {
+        let before = self.requests.fetch_add(1, Ordering::Relaxed);
+        let follows_own = std::mem::replace(&mut self.seen, before + 1) == before;
+        self.in_a_row = if follows_own { self.in_a_row + 1 } else { 0 };
+    }
+
+    fn is_alone(&self) -> bool {
+        self.in_a_row >= ALONE_REQUESTS
+    }
+
+    async fn spin(&mut self, reader: &mut FrameReader) {
+        if !self.is_alone() || !reader.spin(&mut self.spin, REQUEST_SPIN) {
+            self.since = None;
+            return;
+        }
+        reader.unwatch();
+        let now = Instant::now();
+        if now.elapsed_since(*self.since.get_or_insert(now)) > LONGEST_TURN {
+            self.since = None;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 /// Serves the processes of `user` and of root that connect.
 pub(super) async fn serve(listener: UnixListener, user: u32, target: ServedCluster) -> Infallible {
     let mut connections = JoinSet::new();
+    let requests = Arc::<AtomicU64>::default();
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => drop(connections.spawn(serve_one(stream, user, target.clone()))),
+            Ok((stream, _)) => {
+                let spinner = Spinner { requests: requests.clone(), ..Spinner::default() };
+                connections.spawn(serve_one(stream, user, target.clone(), spinner));
+            }
             Err(error) => {
                 tracing::debug!(%error, "a process could not be accepted");
                 sleep(ACCEPT_PAUSE).await;
@@ -56,9 +112,14 @@ pub(super) async fn serve(listener: UnixListener, user: u32, target: ServedClust
     }
 }
 
-async fn serve_one(stream: UnixStream, user: u32, mut target: ServedCluster) -> io::Result<()> {
+async fn serve_one(
+    stream: UnixStream,
+    user: u32,
+    mut target: ServedCluster,
+    spinner: Spinner,
+) -> io::Result<()> {
     let is_refused = !may_join(stream.peer_cred()?.uid(), user);
-    let (reader, mut writer) = frame::split(stream);
+    let (reader, writer) = socket::split(stream)?;
 
     let cluster = loop {
         let cluster = target.borrow_and_update().clone();
@@ -80,21 +141,23 @@ async fn serve_one(stream: UnixStream, user: u32, mut target: ServedCluster) -> 
     // The budgets of requests and polls bound this queue.
     let (answers, unsent) = mpsc::unbounded_channel();
     tokio::select! {
-        ended = send(unsent, writer) => ended,
-        ended = receive(reader, cluster, answers) => ended,
+        ended = send(unsent, &writer) => ended,
+        ended = receive((reader, &writer), cluster, answers, spinner) => ended,
     }
 }
 
 async fn receive(
-    mut reader: FrameReader,
+    (mut reader, writer): (FrameReader, &FrameWriter),
     cluster: Arc<dyn Transport>,
     answers: mpsc::UnboundedSender<Unsent>,
+    mut spinner: Spinner,
 ) -> io::Result<()> {
     let [requests, replies, polls, pages] =
         [(); 4].map(|()| Arc::new(Semaphore::new(BUDGET_BYTES)));
     let mut under_way = JoinSet::new();
     loop {
         let message: proto::Message = reader.read().await?;
+        spinner.count_request();
         let bytes = message.body.len().max(MIN_REQUEST_BYTES) as u32;
         let is_poll = is_feed_poll(&message);
         let (share, is_refused) = match is_poll.then(|| polls.clone().try_acquire_many_owned(bytes))
@@ -108,8 +171,9 @@ async fn receive(
         };
         let replies = if is_poll { &pages } else { &replies };
 
-        let (cluster, replies, answers) = (cluster.clone(), replies.clone(), answers.clone());
+        let (cluster, replies) = (cluster.clone(), replies.clone());
         let begins_here = message.body.len() <= frame::SMALL_BYTES && !reader.has_more();
+        let is_alone = spinner.is_alone();
         let mut answering = Box::pin(async move {
             let id = message.id;
             let (result, reply_share) = if is_refused {
@@ -118,12 +182,24 @@ async fn receive(
                 within_budget(handle(&*cluster, message).await, replies)
             };
             let reply = proto::Reply { id, result: Some(result) };
-            let answer = ReplyFrame { reply, finishes: cluster.finishes().unwrap_or(0) };
-            let _disconnected = answers.send(Unsent { answer, _shares: (share, reply_share) });
+            let answer = ReplyFrame { reply, finishes: cluster.finishes().unwrap_or(0), is_alone };
+            Unsent { answer, _shares: (share, reply_share) }
         });
         // A read is answered without waiting. A task for it would wake another thread.
-        if !begins_here || (&mut answering).now_or_never().is_none() {
-            under_way.spawn(answering);
+        match begins_here.then(|| (&mut answering).now_or_never()).flatten() {
+            Some(Unsent { answer, .. })
+                if answer.encoded_len() <= frame::SMALL_BYTES && writer.is_flushed() =>
+            {
+                writer.send_at_once(&answer);
+                if writer.is_flushed() {
+                    spinner.spin(&mut reader).await;
+                }
+            }
+            Some(unsent) => drop(answers.send(unsent)),
+            None => {
+                let answers = answers.clone();
+                under_way.spawn(async move { drop(answers.send(answering.await)) });
+            }
         }
         while under_way.try_join_next().is_some() {}
     }
@@ -162,14 +238,12 @@ fn within_budget(
     }
 }
 
-async fn send(
-    mut unsent: mpsc::UnboundedReceiver<Unsent>,
-    mut writer: FrameWriter,
-) -> io::Result<()> {
-    while let Some(next) = unsent.recv().await {
-        writer.write(&next.answer).await?;
-        if unsent.is_empty() {
-            writer.flush().await?;
+async fn send(mut unsent: mpsc::UnboundedReceiver<Unsent>, writer: &FrameWriter) -> io::Result<()> {
+    while let Some(first) = writer.flush_until(unsent.recv()).await? {
+        let mut next = Some(first);
+        while let Some(waiting) = next {
+            writer.write(&waiting.answer).await?;
+            next = unsent.try_recv().ok();
         }
     }
     Ok(())
@@ -177,8 +251,8 @@ async fn send(
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the replies for a process that does not read are bounded in bytes, and that
-    //! waiting feeds leave room for other requests.
+    //! Proves that the replies for a process that does not read are bounded in bytes, that waiting
+    //! feeds leave room for other requests, and that no connection spins beside another.
 
     use bytes::Bytes;
     use psdb_core::DatabaseId;
@@ -204,12 +278,36 @@ mod tests {
         }
     }
 
+    /// Serves a connection, but sends no answer. Returns the writer of requests, and the answers.
+    fn start(cluster: Answering) -> (FrameWriter, mpsc::UnboundedReceiver<Unsent>) {
+        let (near, far) = UnixStream::pair().unwrap();
+        let (reader, writer) = socket::split(near).unwrap();
+        let (answers, unsent) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            // With a frame in the buffer, no answer is sent at once.
+            writer.write(&()).await?;
+            receive((reader, &writer), Arc::new(cluster), answers, Spinner::default()).await
+        });
+        (socket::split(far).unwrap().1, unsent)
+    }
+
+    #[test]
+    fn a_connection_is_alone_until_another_has_a_request() {
+        let mut one = Spinner::default();
+        let mut other = Spinner { requests: one.requests.clone(), ..Spinner::default() };
+        let alone_after = |spinner: &mut Spinner, requests| {
+            (0..requests).for_each(|_| spinner.count_request());
+            spinner.is_alone()
+        };
+        assert!(alone_after(&mut one, ALONE_REQUESTS));
+        assert!(!alone_after(&mut other, 1));
+        assert!(!alone_after(&mut one, ALONE_REQUESTS));
+        assert!(alone_after(&mut one, 1));
+    }
+
     #[tokio::test]
     async fn too_many_polls_are_refused_and_other_requests_are_answered() {
-        let (near, far) = UnixStream::pair().unwrap();
-        let ((reader, _open), (_, mut writer)) = (frame::split(near), frame::split(far));
-        let (answers, mut unsent) = mpsc::unbounded_channel();
-        let _server = tokio::spawn(receive(reader, Arc::new(Answering("done".into())), answers));
+        let (writer, mut unsent) = start(Answering("done".into()));
         let mut ask = async |body, count| {
             let service = proto::Service::Shard.into();
             let message = proto::Message { service, body, ..Default::default() };
@@ -235,11 +333,7 @@ mod tests {
 
     #[tokio::test]
     async fn replies_beyond_the_budget_are_dropped_until_others_are_sent() {
-        let (near, far) = UnixStream::pair().unwrap();
-        let ((reader, _open), (_, mut writer)) = (frame::split(near), frame::split(far));
-        let (answers, mut unsent) = mpsc::unbounded_channel();
-        let cluster = Arc::new(Answering(vec![0; BUDGET_BYTES / 4].into()));
-        let _server = tokio::spawn(receive(reader, cluster, answers));
+        let (writer, mut unsent) = start(Answering(vec![0; BUDGET_BYTES / 4].into()));
         let mut ask = async || {
             let service = proto::Service::Shard.into();
             writer.write(&proto::Message { service, ..Default::default() }).await.unwrap();

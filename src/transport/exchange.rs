@@ -177,6 +177,12 @@ impl Pending {
         caller.map(|caller| caller.is_sent = true).is_some()
     }
 
+    /// How many callers wait.
+    #[cfg(unix)]
+    pub(crate) fn callers(&self) -> usize {
+        self.waiting.lock().callers.len()
+    }
+
     pub(crate) fn resolve(&self, reply: proto::Reply) {
         let caller = self.waiting.lock().callers.remove(&reply.id);
         if let Some(caller) = caller {
