@@ -88,11 +88,14 @@ impl Page {
         ends ^ self.bytes[2 * super::BODY]
     }
 
-    /// Reads the cell that a search for `key` reads first, as [`Page::touch_hints`] does.
+    /// Reads the cells that a search for `key` reads first, as [`Page::touch_hints`] does.
     pub(in crate::storage) fn touch_cell_for(&self, key: &[u8]) -> u8 {
         let (low, high) = self.hinted(key);
+        if high - low > 1 {
+            return self.touch_next_cells(low, high);
+        }
         // Without an equal head, a branch has the child in the cell before.
-        let at = if low < high { Some(low.midpoint(high)) } else { low.checked_sub(1) };
+        let at = high.checked_sub(1);
         at.map_or(0, |at| self.bytes[self.slot(at)])
     }
 

@@ -13,11 +13,15 @@
 //!
 //! **See also:** `leaf` and `branch` for the content of cells.
 
+use std::hint::black_box;
+
 use std::ops::Range;
 
 use super::{BODY, COUNT, GARBAGE, HEAP, Kind, PAGE_BYTES, Page, Pointer, branch, leaf, u16_at};
 
 const SLOT_BYTES: usize = 2;
+/// For how many steps a search loads its cells at once.
+const TOUCHED_STEPS: u8 = 3;
 
 /// The cells of a page that is being split or merged, outside of any page.
 #[derive(Debug, Default)]
@@ -173,7 +177,14 @@ impl Page {
         let (mut low, mut high) = self.hinted(key);
         let slots = self.slots();
         let skip = self.key_offset();
+        let mut touched_steps = 0;
         while low < high {
+            if touched_steps == 0 && high - low > 1 {
+                black_box(self.touch_next_cells(low, high));
+                touched_steps = TOUCHED_STEPS;
+            }
+            touched_steps -= u8::from(touched_steps > 0);
+
             let middle = usize::midpoint(low, high);
             let cell =
                 &self.bytes[usize::from(u16_at(self.bytes(), slots + middle * SLOT_BYTES))..];
@@ -184,6 +195,23 @@ impl Page {
             }
         }
         Err(low)
+    }
+
+    /// Reads the cells that the next [`TOUCHED_STEPS`] of a search from `low` to below `high` can
+    /// compare. These reads wait for memory together, and the steps would wait one after the other.
+    /// The result has no meaning.
+    pub(super) fn touch_next_cells(&self, low: usize, high: usize) -> u8 {
+        let slots = self.slots();
+        let touch = |at: usize| {
+            let slot = slots + at.min(high - 1) * SLOT_BYTES;
+            self.bytes[usize::from(u16_at(self.bytes(), slot))]
+        };
+        let halves = |low: usize, high: usize| {
+            let middle = low.midpoint(high);
+            touch(middle) ^ touch(low.midpoint(middle)) ^ touch((middle + 1).midpoint(high))
+        };
+        let middle = low.midpoint(high);
+        touch(middle) ^ halves(low, middle) ^ halves(middle + 1, high)
     }
 
     /// The bytes that the cells, the slots and a branch's first child take.
