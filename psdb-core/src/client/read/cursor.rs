@@ -191,7 +191,7 @@ impl<T: FromDocument> Cursor<T> {
     ///
     /// As [`Cursor::next`].
     pub async fn try_collect<C: FromIterator<T>>(mut self) -> Result<C> {
-        let mut documents = Vec::new();
+        let mut documents = Vec::with_capacity(self.merge.at_hand());
         while let Some(document) = self.next().await {
             documents.push(document?);
         }
@@ -259,7 +259,7 @@ impl<V> SelectedCursor<V> {
     ///
     /// As [`Cursor::next`].
     pub async fn try_collect<C: FromIterator<V>>(mut self) -> Result<C> {
-        let mut values = Vec::new();
+        let mut values = Vec::with_capacity(self.merge.at_hand());
         while let Some(value) = self.next().await {
             values.push(value?);
         }
@@ -387,6 +387,12 @@ impl Merge {
         })??;
         *self = Merge { rerun: self.rerun.take(), ..merge };
         Poll::Ready(Ok(()))
+    }
+
+    /// About how many results follow without a further page.
+    fn at_hand(&self) -> usize {
+        let results: usize = self.parts.iter().map(|part| part.page.results.len()).sum();
+        (results as u64).saturating_sub(self.skip).min(self.left) as usize
     }
 
     pub(crate) fn skipped(&self) -> SkippedDocuments {

@@ -25,6 +25,8 @@ use crate::types::Value;
 
 /// The list of offsets has room for this many items from the start.
 const USUAL_ITEMS: usize = 32;
+/// The room for a document whose size is not known. Most patches need no more.
+const SMALL_BYTES: usize = 64;
 
 /// An object with the same name twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +63,7 @@ struct Ranked {
 
 impl Default for Builder {
     fn default() -> Builder {
-        Builder::with_capacity(0)
+        Builder::with_capacity(SMALL_BYTES)
     }
 }
 

@@ -118,7 +118,8 @@ impl KeptResults {
 
 impl TopK {
     pub(crate) fn new(limit: u64) -> TopK {
-        TopK { limit, bytes: 0, kept: KeptResults::InOrder(Vec::new()) }
+        let room = if limit <= MAX_SHARED_RESULTS { limit as usize } else { 0 };
+        TopK { limit, bytes: 0, kept: KeptResults::InOrder(Vec::with_capacity(room)) }
     }
 
     /// Adds one result. If `is_last`, it is known to come after all others.
