@@ -71,10 +71,10 @@ impl Applier {
     ) -> Result<ReplicaState, StateError> {
         while new.applied() != last {
             let next = new.applied().map_or(0, |id| id.index + 1);
-            let Ok(entries) = self.0.log.some_entries(next..index_of(last).0 + 1).await else {
-                let reason = format!("the log lacks entry {next}, which follows the snapshot");
-                return Err(StorageError::Refused { reason }.into());
-            };
+            let entries = self.0.log.some_entries(next..index_of(last).0 + 1).await;
+            let entries = entries.map_err(|error| StorageError::Refused {
+                reason: format!("the entries that follow the snapshot cannot be read: {error}"),
+            })?;
             let limits = self.0.limits;
             let work = move || new.apply(entries, limits).map(|_answers| new).map_err(|(_, it)| it);
             new = self.0.place.env.blocking(work).await?;
