@@ -100,13 +100,14 @@ fn a_stalled_sync_delays_no_reader_and_no_timeout() {
         let gate = Arc::new(Gate::default());
         let disk = GatedDisk { disk: SimDisk::new(), gate: gate.clone(), behind: "/d/wal" };
         let env = Env::real().with_disk(Arc::new(disk));
-        let (cluster, counters) = runtime.block_on(counter_in(env.clone()));
+        let (cluster, counters) = runtime.block_on(counter_in(env));
         let before = runtime.block_on(warm_up(&counters));
 
         gate.shut();
         let stalled = counters.clone();
         let writes = runtime.spawn(async move {
-            env.sleep(Duration::from_millis(20)).await;
+            // tidy-allow(sleep): the thread that polls the timers has to be the one that stalls
+            tokio::time::sleep(Duration::from_millis(20)).await;
             join_all((0..writers).map(|_| stalled.update_one(&id(), COUNT_UP).into_future())).await
         });
         gate.wait_for_operation(|| false);
