@@ -31,7 +31,7 @@ use crate::transport::{Outgoing, Pending, call_in_batch};
 const QUEUE: usize = 16;
 /// How long a caller spins for its reply. An owner that sleeps can wake and answer in this time.
 const REPLY_SPIN: Duration = Duration::from_micros(120);
-/// How long the task stands by. The end of the owner can go unnoticed for so long.
+/// How long the task stands by. The end of the owner is noticed at most this much later.
 const STANDBY: Duration = Duration::from_millis(10);
 
 pub(super) struct OwnerConnection {
@@ -118,13 +118,13 @@ impl OwnerConnection {
         }
         let mut replies = self.replies.lock();
         let Replies { reader, spins } = &mut *replies;
-        // The task may have been faster.
+        // The task may have delivered the reply already.
         if self.pending.callers() == 1 && reader.spin(&mut spins[usize::from(kind)], REPLY_SPIN) {
-            // The task gets an error again.
+            // An error is left to the task, which meets it or the end of the stream.
             while let Ok(Some(frame)) = reader.take() {
                 self.deliver(frame);
             }
-            // The task is not woken for what was read here.
+            // While the runtime watches the socket, each reply would wake one of its threads.
             if reader.unwatch() {
                 self.taken_over.notify_one();
             }

@@ -88,13 +88,13 @@ impl FrameReader {
         spin.until(limit, || self.fill().unwrap_or(true))
     }
 
-    /// Takes the socket from the runtime, and returns whether that had it. A task that waits in
-    /// [`FrameReader::poll_read`] is then no longer woken.
+    /// Makes the runtime stop watching the socket. Returns whether it was watching. A task that
+    /// waits in [`FrameReader::poll_read`] is then no longer woken.
     pub(super) fn unwatch(&mut self) -> bool {
         self.watched.take().is_some()
     }
 
-    /// The next frame, if it has arrived whole. After an error all further reads fail too.
+    /// The next frame, if it has arrived whole. One that cannot be decoded ends the stream.
     pub(super) fn take<T: prost::Message + Default>(&mut self) -> io::Result<Option<T>> {
         let (body, end) = (self.start + LENGTH_BYTES, self.start + self.next_frame_bytes()?);
         if self.buffer.len() < end {

@@ -1,23 +1,23 @@
 //! Waits for the other process without sleeping, as long as that has recently succeeded.
 //!
 //! Waking a thread on another core takes several times as long as a read of the database. So both
-//! ends of the socket spin for a few microseconds before they sleep.
+//! ends of the socket spin for up to about 0.1 ms before they sleep.
 //!
-//! Invariant: if the other process is slow or has no core, at most one wait in [`MOST_SKIPPED`]
-//! spins in the long run.
+//! Invariant: if the other process is slow or has no core, each spin is soon followed by
+//! [`MOST_SKIPPED`] waits without one.
 
 use std::time::Duration;
 
 use psdb_core::env::Instant;
 
-/// After so many failures in a row the backoff begins. A single one is often chance, and a side
-/// that sleeps makes the spins of the other side fail too.
+/// The number of spins that may fail in a row before the backoff begins. One failure proves little:
+/// a process that sleeps once makes the next spin of the other process fail too.
 const FREE_FAILURES: u8 = 3;
 /// The most waits in a row that sleep at once.
 const MOST_SKIPPED: u8 = 63;
 /// Ends a spin also if the clock is paused.
 const MOST_ATTEMPTS: usize = 2_000;
-/// The pauses of the processor before each attempt. The other process may share its core.
+/// The pause instructions before each attempt. They let another hardware thread of the core run.
 const PAUSES: usize = 8;
 
 /// Spins with exponential backoff.
@@ -37,7 +37,8 @@ impl Spin {
             return false;
         }
 
-        // Also a process on the same core can be so fast, since it has interrupted this one.
+        // A success at once leaves the backoff as it is. It also happens if both processes share a
+        // core, where spinning does not help.
         if attempt() {
             return true;
         }

@@ -14,7 +14,6 @@
 //! **See also:** `leaf` and `branch` for the content of cells.
 
 use std::hint::black_box;
-
 use std::ops::Range;
 
 use super::{BODY, COUNT, GARBAGE, HEAP, Kind, PAGE_BYTES, Page, Pointer, branch, leaf, u16_at};
