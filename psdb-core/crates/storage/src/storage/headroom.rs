@@ -15,8 +15,8 @@
 //! all nodes of this process that have their directory on the same disk. Claims may exceed what is
 //! there. So just before a write its room is *promised*, and promises never do.
 //!
-//! The check runs with every write, so an answer of the system is used for 50 ms, or until the log
-//! and the claims have changed by an eighth of the reserve.
+//! The check runs with every write, so an answer of the system is used for 50 ms, or until the
+//! log, the page files and the claims have changed by an eighth of the reserve.
 //!
 //! **Not supported:** reserving space for one file only. Everything that fills the disk counts.
 //! What other processes claim is not known here.
@@ -102,7 +102,7 @@ impl DiskRoom {
 #[derive(Clone, Copy, Debug)]
 struct DiskAnswer {
     at: Instant,
-    /// How many bytes the log had written at that time.
+    /// How many bytes the log had written at that time, and the page files had grown.
     written_bytes: u64,
     claimed_bytes: u64,
     room: DiskRoom,
@@ -117,6 +117,8 @@ pub(super) struct Headroom {
     claimed: Arc<AtomicU64>,
     /// The room that writes of this node are about to take.
     promised: Arc<AtomicU64>,
+    /// By how many bytes the page files of this node have grown in total.
+    grown: AtomicU64,
     /// How many page files this node has.
     files: Arc<AtomicU64>,
     last: Mutex<Option<DiskAnswer>, rank::Headroom>,
@@ -214,6 +216,7 @@ impl FileRoom {
 
     /// Notes that the file has grown, so that this room is not counted twice.
     pub(super) fn grown(&self, bytes: u64) {
+        self.headroom.grown.fetch_add(bytes, Ordering::Relaxed);
         self.claim.reduce(bytes);
         self.promise.reduce(bytes);
     }
@@ -226,6 +229,7 @@ impl Headroom {
             dir: dir.to_owned(),
             claimed: env.disk().claimed(),
             promised: Arc::default(),
+            grown: AtomicU64::new(0),
             files: Arc::default(),
             last: Mutex::default(),
         }
@@ -287,6 +291,7 @@ impl Headroom {
 
     /// Returns the room on the disk. `written_bytes` is as for [`Headroom::check`].
     pub(super) fn room(&self, written_bytes: u64) -> Result<DiskRoom, StorageError> {
+        let written_bytes = written_bytes + self.grown.load(Ordering::Relaxed);
         let claimed_bytes = self.claimed.load(Ordering::Relaxed);
         let at = self.env.instant();
         let is_fresh = |last: &DiskAnswer| {
@@ -357,6 +362,18 @@ mod tests {
         drop(one);
         env.sleep(MAX_ANSWER_AGE).await;
         headroom.check(0).unwrap();
+    }
+
+    /// Pages that are written ahead are claimed only for a moment, and the log may hardly grow.
+    #[tokio::test(start_paused = true)]
+    async fn a_page_file_that_grows_outdates_the_answer() {
+        let disk = SimDisk::new();
+        disk.set_capacity(Some(16_000));
+        let headroom = Arc::new(Headroom::new(&Env::simulated(1, disk.clone()), Path::new("/")));
+        headroom.check(0).unwrap();
+        disk.open(Path::new("/f"), OpenMode::Create).unwrap().write_at(&[1; 15_000], 0).unwrap();
+        FileRoom::new(&headroom).grown(15_000);
+        headroom.check(0).unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]
