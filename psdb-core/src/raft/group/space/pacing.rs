@@ -38,9 +38,9 @@ const PLENTY_BYTES: u64 = 1 << 20;
 const FEW_PAGES: u64 = 64;
 /// About what the log takes for a command besides its values.
 const ENTRY_BYTES: u64 = 512;
-/// How long a command waits for space in the log, and how often it asks.
-const LOG_ROOM_TIMEOUT: Duration = Duration::from_secs(1);
-const LOG_ROOM_PAUSE: Duration = Duration::from_millis(10);
+/// How long a command waits for space in the log or in memory, and how often it asks.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
+const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 /// The parts of a step that no command has taken.
 pub(in crate::raft) struct Turns(Arc<Semaphore>);
@@ -97,7 +97,7 @@ impl<S: StateMachine> Group<S> {
 }
 
 impl Parts {
-    fn has_plenty(&self, rewrites: Rewrites) -> bool {
+    pub(in crate::raft::group) fn has_plenty(&self, rewrites: Rewrites) -> bool {
         let room = self.wal.room();
         let file_bytes = self.applier.page_use().all * PAGE_BYTES as u64;
         let most_bytes = file_bytes.min(PLENTY_BYTES.saturating_mul(rewrites.count as u64));
@@ -128,7 +128,7 @@ impl Parts {
                 env.sleep(Duration::from_millis(millis).min(timeout / 8)).await;
             }
 
-            let pages = self.claim_pages(rewrites, pages).await?;
+            let pages = self.claim_pages(rewrites, pages, timeout).await?;
             let log = self.promise_log(log_bytes, timeout).await?;
             Ok(Turn { _parts: parts, _log: log, _pages: pages })
         })
@@ -138,7 +138,7 @@ impl Parts {
     /// moment.
     async fn promise_log(&self, bytes: u64, timeout: Duration) -> Result<Claim> {
         let env = &self.options.env;
-        let deadline = env.instant() + LOG_ROOM_TIMEOUT.min(timeout / 4);
+        let deadline = env.instant() + ROOM_TIMEOUT.min(timeout / 4);
         loop {
             if let Some(promise) = self.wal.promise_room(bytes) {
                 return Ok(promise);
@@ -150,25 +150,39 @@ impl Parts {
                     "where the reserve is used up too",
                 ));
             }
-            env.sleep(LOG_ROOM_PAUSE).await;
+            env.sleep(ROOM_PAUSE).await;
         }
     }
 
     /// Claims the disk space for the pages that find no free place in the file.
-    async fn claim_pages(&self, rewrites: Rewrites, pages: u64) -> Result<Claim> {
+    async fn claim_pages(
+        &self,
+        rewrites: Rewrites,
+        pages: u64,
+        timeout: Duration,
+    ) -> Result<Claim> {
         let growth = || pages.saturating_sub(self.applier.page_use().available) * PAGE_BYTES as u64;
         let fits = || growth() == 0 || self.wal.fits(growth());
-        if !fits() {
+        let is_memory_full =
+            || self.applier.waits_for_room() && self.applier.place().cache.is_too_dirty();
+
+        // A compaction may move the pages that wait to free places, so this waits a moment.
+        let env = &self.options.env;
+        let deadline = env.instant() + ROOM_TIMEOUT.min(timeout / 4);
+        while !fits() || is_memory_full() {
             if let Err(error) = self.applier.give_back().await {
                 self.applier.note_error(&error);
             }
             self.applier.review_compaction();
+            if !is_memory_full() || env.instant() >= deadline {
+                break;
+            }
+            env.sleep(ROOM_PAUSE).await;
         }
 
         let room = self.wal.room();
         let is_large = rewrites.count > 1 && pages > small_step_pages(room).max(FEW_PAGES);
-        let obstacle = if self.applier.waits_for_room() && self.applier.place().cache.is_too_dirty()
-        {
+        let obstacle = if is_memory_full() {
             Some("where no more changes can wait in memory; clearing a database still works")
         } else if fits() {
             None
