@@ -17,6 +17,7 @@
 //! The budget does not count pages that readers still hold after they were dropped here. A reader
 //! holds one page at a time.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -357,8 +358,21 @@ impl PageCache {
 
     /// Drops a page whose place in the file is free.
     pub(super) fn discard(&self, key: Key) {
+        self.drop_if(key, |_| true);
+    }
+
+    /// Evicts a page now, unless it is dirty.
+    pub(super) fn evict_page(&self, key: Key) {
+        self.drop_if(key, |frame| !frame.is_dirty);
+    }
+
+    fn drop_if(&self, key: Key, may_go: fn(&Frame) -> bool) {
         let mut shard = self.shard(key).write();
-        let Some(frame) = shard.frames.remove(&key.0) else { return };
+        let Entry::Occupied(place) = shard.frames.entry(key.0) else { return };
+        if !may_go(place.get()) {
+            return;
+        }
+        let frame = place.remove();
         self.forget(&mut shard, &frame);
         if frame.is_queued {
             // The clock skips dropped pages when their turn comes. It is trimmed only if it has

@@ -342,6 +342,11 @@ impl Pager {
         self.cache.discard(self.key(id));
     }
 
+    /// Drops a page from memory if the file has it.
+    pub(super) fn evict(&self, id: PageId) {
+        self.cache.evict_page(self.key(id));
+    }
+
     /// The checksum of a page on disk, if the pager knows it.
     pub(super) fn checksum(&self, pointer: Pointer) -> Option<u32> {
         self.remembered(pointer).map(|page| page.checksum)

@@ -91,11 +91,17 @@ impl Store {
             return Ok(Pointer::unsettled(pointer.id, pointer.generation));
         }
         let mut page = self.shared.pager.get(pointer)?;
-        // The cache holds the page too, so `make_mut` copies it. There is no second copy.
-        Arc::make_mut(&mut page).set_generation(self.generation);
-        let owned = self.add(page)?;
+        let id = self.allocate()?;
         self.free(pointer)?;
-        Ok(owned)
+
+        // Few readers want an old leaf again, and these find it in the file. So its memory serves
+        // the new one. `make_mut` copies only a page that the cache or a reader still holds.
+        if page.kind() == Kind::Leaf {
+            self.shared.pager.evict(pointer.id);
+        }
+        Arc::make_mut(&mut page).set_generation(self.generation);
+        self.place(id, page);
+        Ok(Pointer::unsettled(id, self.generation))
     }
 
     /// Frees a page of a tree.
