@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// After this many checks without a step, the watching thread ends.
 const IDLE_LOOKS: u32 = 10;
 
-/// Watches the blocking steps of one task.
+/// Watches blocking steps that run one after the other.
 #[derive(Debug, Default)]
 #[doc(hidden)]
 pub struct StallWatch(Arc<Steps>);
@@ -39,7 +39,7 @@ pub struct WatchedStep<'a>(&'a Steps);
 impl StallWatch {
     /// Begins a step that may block. Returns `None` if this thread does not belong to a runtime
     /// with other threads.
-    pub fn begin(&mut self) -> Option<WatchedStep<'_>> {
+    pub fn begin(&self) -> Option<WatchedStep<'_>> {
         tokio::task::try_id()?;
         let runtime = Handle::current();
         if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {

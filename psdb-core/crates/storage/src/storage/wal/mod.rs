@@ -74,7 +74,7 @@ use tokio::sync::{oneshot, watch};
 use super::StorageError;
 use super::headroom::{Claim, DiskRoom, FileRoom, Headroom};
 use crate::env::lock::{Mutex, rank};
-use crate::env::{Disk, Env, OpenMode, Task, lending};
+use crate::env::{Disk, Env, OpenMode, StallWatch, Task, lending};
 use crate::sorted::SortedMap;
 use queue::{Completion, Queue};
 use reader::SegmentReader;
@@ -211,6 +211,8 @@ struct Shared {
     evacuated: AtomicU64,
     /// The error that has ended the writer.
     failure: watch::Sender<Option<StorageError>>,
+    /// Watches the callers that write a batch on their own threads.
+    stalls: StallWatch,
 }
 
 impl Shared {
@@ -257,11 +259,12 @@ impl Wal {
             forgotten: recovered.forgotten,
             evacuated: AtomicU64::new(0),
             failure: watch::Sender::new(None),
+            stalls: StallWatch::default(),
         });
 
         let end = (recovered.segment, recovered.seal, recovered.chain);
         let writer = Writer::new(env.clone(), dir.to_owned(), options, shared.clone(), end, lock);
-        let task = lending::spawn(writer::run(writer, shared.clone()));
+        let task = env.spawn(writer::run(writer, shared.clone()));
         let handle = Arc::new(Handle { shared, _writer: task });
         Ok((Wal { handle }, recovered.contents))
     }
@@ -343,7 +346,8 @@ impl Wal {
         recovery::read_only(disk, dir)
     }
 
-    /// Queues `records` and returns at once. They are written together or not at all.
+    /// Queues `records` and returns at once. They are written together or not at all. A thread that
+    /// is lent (`env::lending`) writes them first, if that takes little time.
     ///
     /// `done` is called exactly once, on the writer's thread, after the `done` of all earlier
     /// submissions. It must be quick and must not block. If the records are refused, `done` is
@@ -362,7 +366,20 @@ impl Wal {
         records: Vec<Record>,
         done: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) {
-        self.handle.shared.queue.push(records, false, Completion::new(done));
+        let shared = &self.handle.shared;
+        let (mut records, mut done) = (records, Some(Completion::new(done)));
+        if lending::is_thread_lent() {
+            writer::write_here(shared, &mut records, &mut done);
+        }
+        if let Some(done) = done {
+            shared.queue.push(records, false, done);
+        }
+    }
+
+    /// As [`Wal::write`] on this thread, if that takes little time. After `None` nothing is queued.
+    #[doc(hidden)]
+    pub fn write_at_once(&self, mut records: Vec<Record>) -> Option<Result<(), StorageError>> {
+        writer::write_here(&self.handle.shared, &mut records, &mut None)
     }
 
     /// Whether the last submissions were all for this stream. Then probably no other stream would

@@ -4,6 +4,9 @@
 //! everything before it is written. So a contradiction is refused at once, and the writer gets only
 //! records that fit.
 //!
+//! An idle writer is *parked* here. Its task takes it when there is work, or a caller takes it
+//! to write a brief batch itself. The writer and its next batch are always taken together.
+//!
 //! Invariants:
 //! 1. Submissions leave the queue in the order in which they were pushed.
 //! 2. Every completion is called exactly once, even when the writer is dropped.
@@ -20,6 +23,7 @@ use tokio::sync::Notify;
 use super::batch::MAX_RECORD_BYTES;
 use super::record::Record;
 use super::streams::Bounds;
+use super::writer::Writer;
 use crate::env::lending::is_thread_lent;
 use crate::env::lock::{Condvar, Mutex, rank};
 use crate::sorted::SortedMap;
@@ -81,6 +85,8 @@ pub(super) struct Submission {
 pub(super) enum Work {
     /// Write these as one batch.
     Batch(Vec<Submission>),
+    /// Maintain the files, after a batch that a caller has written.
+    Maintain,
     /// Seal the log and stop.
     Close,
 }
@@ -94,9 +100,11 @@ enum Phase {
     Poisoned,
 }
 
-#[derive(Debug)]
 struct State {
     phase: Phase,
+    parked: Option<Box<Writer>>,
+    /// Whether the files need work before a caller may take the writer again.
+    needs_maintenance: bool,
     waiting: VecDeque<Submission>,
     /// How many of the waiting submissions have a completion.
     awaited: usize,
@@ -114,7 +122,6 @@ struct State {
 }
 
 /// The queue between submitters and the writer.
-#[derive(Debug)]
 pub(super) struct Queue {
     state: Mutex<State, rank::WalQueue>,
     /// Wakes the writer's task.
@@ -128,6 +135,8 @@ impl Queue {
     pub(super) fn new(planned: SortedMap<u64, Bounds>, batch_bytes: usize) -> Queue {
         let state = State {
             phase: Phase::Open,
+            parked: None,
+            needs_maintenance: false,
             waiting: VecDeque::new(),
             awaited: 0,
             bytes: 0,
@@ -186,10 +195,9 @@ impl Queue {
         }
         state.plan(&records).map_err(|reason| StorageError::Refused { reason })?;
 
-        if let (Some(_), Some(stream)) = (&done, records.first().map(Record::stream)) {
-            state.streak = (stream, state.streak_of(stream).saturating_add(1));
+        if done.is_some() {
+            state.extend_streak(&records);
         }
-
         let has_lender = done.is_some() && is_thread_lent();
         let submission = Submission { records, done: done.take(), bytes, has_lender, is_probe };
         state.awaited += usize::from(submission.done.is_some());
@@ -199,6 +207,42 @@ impl Queue {
             self.wake_writer(&state);
         }
         Ok(())
+    }
+
+    /// Takes the parked writer and its next batch, which ends with `records`. Returns `None`, and
+    /// leaves `records` and `done`, unless that batch is brief and allowed.
+    pub(super) fn take_writer(
+        &self,
+        records: &mut Vec<Record>,
+        done: &mut Option<Completion>,
+    ) -> Option<(Box<Writer>, Vec<Submission>)> {
+        let bytes = checked_size(records).ok()?;
+        let mut state = self.state.lock();
+        let is_free = state.phase == Phase::Open && !state.needs_maintenance;
+        let fits = state.bytes < self.batch_bytes;
+        if !(is_free && fits && state.parked.as_ref()?.is_brief(state.bytes + bytes)) {
+            return None;
+        }
+        state.plan(records).ok()?;
+        state.extend_streak(records);
+
+        let (records, done) = (std::mem::take(records), done.take());
+        let mut batch = state.take(self.batch_bytes);
+        batch.push(Submission { records, done, bytes, has_lender: true, is_probe: false });
+        state.parked.take().zip(Some(batch))
+    }
+
+    /// Parks the writer. If the queue has ended, it is dropped.
+    pub(super) fn park(&self, writer: Box<Writer>, needs_maintenance: bool) {
+        let mut state = self.state.lock();
+        if state.has_ended() {
+            drop(state);
+            return drop(writer);
+        }
+        (state.parked, state.needs_maintenance) = (Some(writer), needs_maintenance);
+        if needs_maintenance || state.phase == Phase::Closing || state.has_batch(self.batch_bytes) {
+            self.task_wake.notify_one();
+        }
     }
 
     /// Asks the writer to finish what is queued and to seal the log.
@@ -226,11 +270,11 @@ impl Queue {
         }
     }
 
-    /// Waits for work, as a task. Only the writer may call this.
-    pub(super) async fn next(&self) -> Work {
+    /// Waits until the writer is parked and has work. Only its task may call this.
+    pub(super) async fn next(&self) -> (Box<Writer>, Work) {
         loop {
-            if let Some(work) = self.state.lock().work(self.batch_bytes) {
-                return work;
+            if let Some(next) = self.state.lock().writer_with_work(self.batch_bytes) {
+                return next;
             }
             self.task_wake.notified().await;
         }
@@ -270,7 +314,7 @@ impl Queue {
 
     fn end(&self, phase: Phase) -> Vec<Completion> {
         let mut state = self.state.lock();
-        if matches!(state.phase, Phase::Closed | Phase::Poisoned) {
+        if state.has_ended() {
             return Vec::new();
         }
         state.phase = phase;
@@ -279,11 +323,26 @@ impl Queue {
 
         let waiting = std::mem::take(&mut state.waiting);
         let waiting = waiting.into_iter().filter_map(|submission| submission.done);
-        waiting.chain(std::mem::take(&mut state.closers)).collect()
+        let completions = waiting.chain(std::mem::take(&mut state.closers)).collect();
+        let writer = state.parked.take();
+        drop(state);
+        drop(writer);
+        completions
     }
 }
 
 impl State {
+    fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Closed | Phase::Poisoned)
+    }
+
+    /// Counts a submission for which a caller waits.
+    fn extend_streak(&mut self, records: &[Record]) {
+        if let Some(stream) = records.first().map(Record::stream) {
+            self.streak = (stream, self.streak_of(stream).saturating_add(1));
+        }
+    }
+
     fn streak_of(&self, stream: u64) -> u32 {
         if self.streak.0 == stream { self.streak.1 } else { 0 }
     }
@@ -315,6 +374,14 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Takes the parked writer, if it has work.
+    fn writer_with_work(&mut self, batch_bytes: usize) -> Option<(Box<Writer>, Work)> {
+        self.parked.as_ref()?;
+        let maintenance = std::mem::take(&mut self.needs_maintenance).then_some(Work::Maintain);
+        let work = maintenance.or_else(|| self.work(batch_bytes))?;
+        self.parked.take().zip(Some(work))
     }
 
     /// Takes the next work off the queue, if there is any.

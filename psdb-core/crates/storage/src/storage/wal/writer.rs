@@ -1,6 +1,6 @@
-//! The writer: the one task that changes the log's files.
+//! The writer: the one owner of the log's files.
 //!
-//! For each batch of the queue it does these steps, in [`Env::blocking`]:
+//! For each batch of the queue its task does these steps, in [`Env::blocking`]:
 //!
 //! 1. Begin a new segment if the current one is full.
 //! 2. Write the batch, sync it, and move the end mark behind it.
@@ -13,10 +13,10 @@
 //! under load a write costs only two thread switches, one there and one back.
 //!
 //! On a fast disk these switches take half as long as the sync. So a *brief* batch is written
-//! without them: steps 2 to 4 run on the thread that its caller has lent (`env::lending`). A batch
-//! is brief if it is small and the last syncs were fast on average. So a disk that stalls blocks
-//! that thread once, and not again until some syncs in a row have been fast. The other threads of
-//! its runtime go on meanwhile ([`StallWatch`]).
+//! without them: its caller takes the writer, and does steps 2 to 4 ([`write_here`]). A batch is
+//! brief if it is small and the last syncs were fast on average. So a disk that stalls blocks the
+//! caller's thread once, and not again until some syncs in a row have been fast. The other threads
+//! of its runtime go on meanwhile (`env::StallWatch`).
 //!
 //! Invariants:
 //! 1. A caller is answered only after its batch is durable.
@@ -37,11 +37,11 @@ use super::batch::{BatchBuffer, Chain, HEADER_BYTES, MAX_RECORD_BYTES, Salt};
 use super::end_mark::EndMark;
 use super::entry_index::Place;
 use super::preallocation::{self, Preallocator};
-use super::queue::{Submission, Work};
+use super::queue::{Completion, Submission, Work};
 use super::record::{Record, encode_checkpoint, encode_repeat, encode_seal, repeat_bytes};
 use super::segment::{Segment, SegmentHeader, file_name};
 use super::{DirectoryLock, Shared, WalOptions};
-use crate::env::{Env, File, StallWatch};
+use crate::env::{Env, File};
 use crate::storage::LOG_TARGET;
 use crate::storage::headroom::is_scarce;
 use crate::storage::{DiskRoom, StorageError};
@@ -95,44 +95,33 @@ pub(super) struct Writer {
     _lock: DirectoryLock,
 }
 
-/// Ends the queue when the writer's task is aborted or panics. Callers that wait get
+/// Ends the queue when the writer's task is aborted, or the writer panics. Callers that wait get
 /// [`StorageError::Closed`].
-struct PoisonOnDrop(Arc<Shared>);
+struct PoisonOnDrop<'a>(&'a Shared);
 
-impl Drop for PoisonOnDrop {
+impl Drop for PoisonOnDrop<'_> {
     fn drop(&mut self) {
         drop(self.0.queue.poison());
     }
 }
 
 /// Writes what is queued until the log is closed or fails.
-pub(super) async fn run(mut writer: Writer, shared: Arc<Shared>) {
-    let _poison_on_drop = PoisonOnDrop(shared.clone());
+pub(super) async fn run(writer: Writer, shared: Arc<Shared>) {
+    let _poison_on_drop = PoisonOnDrop(&shared);
     let env = writer.env.clone();
     // Where blocking work runs on the only thread, the writer must not wait there.
     let idle_timeout = (!env.blocks_inline()).then_some(IDLE_TIMEOUT);
-    let mut stalls = StallWatch::default();
+    shared.queue.park(Box::new(writer), false);
     loop {
-        let work = match shared.queue.next().await {
-            Work::Batch(batch) if writer.is_brief(&batch) => {
-                let _watched = stalls.begin();
-                match writer.commit(batch) {
-                    Ok(()) if writer.needs_maintenance() => None,
-                    Ok(()) => continue,
-                    Err(Failure { batch, error }) => return fail(&shared, batch, error),
-                }
-            }
-            work => Some(work),
-        };
-        let (returned, ended) = env
+        let (mut writer, work) = shared.queue.next().await;
+        let (writer, ended) = env
             .blocking(move || {
                 let ended = writer.serve(work, idle_timeout);
                 (writer, ended)
             })
             .await;
-        writer = returned;
         match ended {
-            Ok(Served::Idle) => {}
+            Ok(Served::Idle) => shared.queue.park(writer, false),
             Ok(Served::Sealed) => {
                 // Release the lock first: a caller that is told of the end may open the log again.
                 drop(writer);
@@ -141,6 +130,32 @@ pub(super) async fn run(mut writer: Writer, shared: Arc<Shared>) {
             Err(Failure { batch, error }) => return fail(&shared, batch, error),
         }
     }
+}
+
+/// Writes `records` on this thread, and calls `done`. Returns `None`, and leaves both, unless the
+/// writer is idle and their batch is brief.
+pub(super) fn write_here(
+    shared: &Shared,
+    records: &mut Vec<Record>,
+    done: &mut Option<Completion>,
+) -> Option<Result<(), StorageError>> {
+    // Only `Env::blocking` simulates the delay of a disk.
+    if !shared.env.disk().latency().is_zero() {
+        return None;
+    }
+    let (mut writer, batch) = shared.queue.take_writer(records, done)?;
+    let poison_on_drop = PoisonOnDrop(shared);
+    let watched = shared.stalls.begin();
+    if let Err(Failure { batch, error }) = writer.commit(batch) {
+        fail(shared, batch, error.clone());
+        return Some(Err(error));
+    }
+    drop(watched);
+
+    let needs_maintenance = writer.needs_maintenance();
+    shared.queue.park(writer, needs_maintenance);
+    std::mem::forget(poison_on_drop);
+    Some(Ok(()))
 }
 
 /// Why the writer returns its thread.
@@ -218,23 +233,20 @@ impl Writer {
 
     /// Does `work` and maintains the files. Then does all work that arrives within `idle_timeout`
     /// after the last.
-    fn serve(
-        &mut self,
-        mut work: Option<Work>,
-        idle_timeout: Option<Duration>,
-    ) -> Result<Served, Failure> {
+    fn serve(&mut self, mut work: Work, idle_timeout: Option<Duration>) -> Result<Served, Failure> {
         loop {
             let was_brief = match work {
-                Some(Work::Close) => {
+                Work::Close => {
                     self.seal()?;
                     return Ok(Served::Sealed);
                 }
-                Some(Work::Batch(batch)) => {
-                    let is_brief = self.is_brief(&batch);
+                Work::Batch(batch) => {
+                    let is_brief = batch.iter().any(|submission| submission.has_lender)
+                        && self.is_brief(batch.iter().map(|submission| submission.bytes).sum());
                     self.commit(batch)?;
                     is_brief
                 }
-                None => true,
+                Work::Maintain => true,
             };
 
             // Maintain the files while no caller waits.
@@ -247,20 +259,16 @@ impl Writer {
             self.prepare_spare()?;
 
             let timeout = idle_timeout.filter(|_| !was_brief);
-            work = timeout.and_then(|timeout| self.shared.queue.next_within(timeout));
-            if work.is_none() {
-                return Ok(Served::Idle);
+            match timeout.and_then(|timeout| self.shared.queue.next_within(timeout)) {
+                Some(next) => work = next,
+                None => return Ok(Served::Idle),
             }
         }
     }
 
-    /// Whether `batch` is written sooner than it is handed to another thread and back.
-    fn is_brief(&self, batch: &[Submission]) -> bool {
-        let bytes: usize = batch.iter().map(|submission| submission.bytes).sum();
-        batch.iter().any(|submission| submission.has_lender)
-            // Only `Env::blocking` simulates the delay of a disk.
-            && self.env.disk().latency().is_zero()
-            && self.usual_sync <= FAST_SYNC
+    /// Whether a batch of `bytes` is written sooner than it is handed to another thread and back.
+    pub(super) fn is_brief(&self, bytes: usize) -> bool {
+        self.usual_sync <= FAST_SYNC
             && bytes <= BRIEF_BYTES
             && self.segment.len + (HEADER_BYTES + bytes) as u64 <= self.capacity(0)
     }

@@ -3,6 +3,7 @@
 //! - `basics`: written records are found when the log is opened again; refused ones change nothing;
 //!   lazy records; closing.
 //! - `group_commit`: many callers share few syncs, and are answered in order.
+//! - `at_once`: a caller writes a brief batch itself.
 //! - `segments`: new segments, removed segments, and a crash during either.
 //! - `crash`: power loss at every sync and at every other operation, compared with a model.
 //! - `damage`: flipped bytes, missing segments, forged batches.
@@ -13,6 +14,7 @@
 //!
 //! The tests simulate power loss. The simulated disk loses more than any real one.
 
+mod at_once;
 mod basics;
 mod crash;
 mod damage;
