@@ -50,23 +50,11 @@ impl Request {
 /// A command as its proposer had it, so that the applier of that process need not decode it.
 #[derive(Debug, Default)]
 pub(crate) struct Proposed {
-    /// A `GroupCommand`, until the applier takes it.
-    command: Mutex<Option<Box<dyn Any + Send>>, rank::ProposedCommand>,
+    /// A `GroupCommand`.
+    pub(crate) command: Local,
     /// Whether the proposer has checked it
     /// ([`Group::propose_checked`](crate::raft::Group::propose_checked)).
     pub(crate) is_checked: bool,
-}
-
-impl Proposed {
-    pub(crate) fn new<C: Any + Send>(command: C, is_checked: bool) -> Proposed {
-        Proposed { command: Mutex::new(Some(Box::new(command))), is_checked }
-    }
-
-    /// Returns the command, but only once.
-    pub(crate) fn take<C: Any>(&self) -> Option<C> {
-        let command = self.command.lock().take()?;
-        command.downcast().ok().map(|command| *command)
-    }
 }
 
 /// A copy is like a request from the log.
@@ -83,6 +71,22 @@ impl PartialEq for Proposed {
     }
 }
 
+/// A value that passes through the engine without an encoding, and so stays in this process.
+#[derive(Debug, Default)]
+pub(crate) struct Local(Mutex<Option<Box<dyn Any + Send>>, rank::LocalValue>);
+
+impl Local {
+    pub(crate) fn new<T: Any + Send>(value: T) -> Local {
+        Local(Mutex::new(Some(Box::new(value))))
+    }
+
+    /// Returns the value, but only once.
+    pub(crate) fn take<T: Any>(&self) -> Option<T> {
+        let value = self.0.lock().take()?;
+        value.downcast().ok().map(|value| *value)
+    }
+}
+
 /// The payload of one log entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Batch {
@@ -93,7 +97,7 @@ pub(crate) struct Batch {
 }
 
 /// The answer to one request of a batch.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     /// The framed response, which may be that of an earlier attempt.
     Applied(Bytes),
@@ -103,10 +107,13 @@ pub(crate) enum Answer {
     /// Nothing was applied, because the group was raised to a level at which a request id needs a
     /// scope, and the leader did not know that yet.
     NeedsScope,
+    /// The response to a command that this replica has proposed.
+    #[serde(skip)]
+    Own(Local),
 }
 
 /// The answers of a batch, in its order.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Answers(pub(crate) Vec<Answer>);
 
 /// A member of a group, with its address.
@@ -188,15 +195,16 @@ mod tests {
 
     use bytes::Bytes;
 
-    use super::{Proposed, Request};
+    use super::{Local, Proposed, Request};
     use crate::codec::frame;
 
     #[test]
     fn a_decoded_command_is_not_checked() {
         let unchecked = Request::new(None, Bytes::from_static(b"command"));
-        let checked = Request { proposed: Proposed::new("command", true), ..unchecked.clone() };
+        let proposed = Proposed { command: Local::new("command"), is_checked: true };
+        let checked = Request { proposed, ..unchecked.clone() };
         assert_eq!(frame::encode(&checked), frame::encode(&unchecked));
         let decoded: Request = frame::decode(&frame::encode(&checked)).expect("decodes");
-        assert!(!decoded.proposed.is_checked && decoded.proposed.take::<&str>().is_none());
+        assert!(!decoded.proposed.is_checked && decoded.proposed.command.take::<&str>().is_none());
     }
 }

@@ -42,7 +42,7 @@ use crate::raft::election::{Elections, until_elected};
 use crate::raft::engine::heartbeats::Heartbeats;
 use crate::raft::engine::members::{group_name, internal, known_leader, leads};
 use crate::raft::engine::status::{EngineEnd, GroupStatus, Role, StatusWatch};
-use crate::raft::engine::{Answer, LogId, Member, Proposed, Raft, Request};
+use crate::raft::engine::{Answer, Local, LogId, Member, Proposed, Raft, Request};
 use crate::raft::home::survivor;
 use crate::raft::log::store::LogStore;
 use crate::raft::network::Links;
@@ -109,6 +109,12 @@ pub struct Applied<R> {
     pub index: LogIndex,
     /// The response of the state machine.
     pub response: R,
+}
+
+impl<R> Applied<R> {
+    fn at(log_id: LogId, response: R) -> Applied<R> {
+        Applied { term: Term(log_id.leader_id.term), index: LogIndex(log_id.index), response }
+    }
 }
 
 /// This node's replica of a Raft group. Clones are the same replica.
@@ -269,8 +275,8 @@ impl<S: StateMachine> Group<S> {
         is_checked: bool,
     ) -> Request {
         let encoded = Self::encode(request, &command, has_scopes);
-        let proposed = Proposed::new(in_scope(request, command, has_scopes), is_checked);
-        Request { proposed, ..encoded }
+        let command = Local::new(in_scope(request, command, has_scopes));
+        Request { proposed: Proposed { command, is_checked }, ..encoded }
     }
 
     /// The response to a request of the entry `log_id`, or why it was not applied.
@@ -278,6 +284,11 @@ impl<S: StateMachine> Group<S> {
         let what = || group_name(self.id());
         match answer {
             Answer::Applied(response) => self.response(log_id, &response),
+            Answer::Own(response) => {
+                let response =
+                    response.take().ok_or_else(|| Error::unexpected_response(&what()))?;
+                Ok(Applied::at(log_id, response))
+            }
             Answer::Evicted(horizon) => Err(Error::SessionEvicted { what: what(), horizon }),
             Answer::NeedsScope => Err(Error::Unavailable {
                 what: what(),
@@ -385,7 +396,7 @@ impl<S: StateMachine> Group<S> {
             reason: format!("a response of {} does not decode: {error}", group_name(self.id())),
             outcome: Outcome::Unknown,
         })?;
-        Ok(Applied { term: Term(log_id.leader_id.term), index: LogIndex(log_id.index), response })
+        Ok(Applied::at(log_id, response))
     }
 
     /// Fails while only deletions are allowed, because disks are nearly full (`space`).

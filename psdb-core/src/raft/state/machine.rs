@@ -21,7 +21,7 @@ use super::scope::ScopedId;
 use super::sessions::{SessionLimits, Verdict};
 use super::state_machine::{Inspector, Position, StateError, StateMachine};
 use crate::codec::frame;
-use crate::raft::engine::{Answer, Request};
+use crate::raft::engine::{Answer, Local, Request};
 use crate::storage::{Snapshot, Store};
 use crate::types::{Feature, Timestamp};
 
@@ -102,7 +102,8 @@ impl<S: StateMachine> Machine for S {
         request: &Request,
         limits: SessionLimits,
     ) -> Result<Answer, StateError> {
-        let proposed = request.proposed.take::<GroupCommand<S::Command>>();
+        let proposed = request.proposed.command.take::<GroupCommand<S::Command>>();
+        let is_own = proposed.is_some();
         let (scope, command) =
             match proposed.map_or_else(|| GroupCommand::decode(&request.command), Ok)? {
                 GroupCommand::Raise(level) => {
@@ -144,11 +145,15 @@ impl<S: StateMachine> Machine for S {
         } else {
             self.apply(trees, position, command)?
         };
-        let answer: Bytes = frame::encode(&response);
+        let mut kept = None;
         if let Some(id) = id.as_ref().filter(|_| S::is_final(&response)) {
+            let answer = kept.insert(frame::encode(&response));
             raft_state.record(trees, (id, position.index), answer.clone(), limits)?;
         }
-        Ok(Answer::Applied(answer))
+        if is_own {
+            return Ok(Answer::Own(Local::new(response)));
+        }
+        Ok(Answer::Applied(kept.unwrap_or_else(|| frame::encode(&response))))
     }
 
     fn raise(&mut self, level: u32, time: Timestamp) {

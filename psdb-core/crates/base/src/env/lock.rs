@@ -170,7 +170,7 @@ order_of_locks! {
     RoomClaim: "Not used; release 0.1.2 has this type.",
     ReplicaFailure: "Not used; release 0.1.1 has this type.",
     GroupLog: "The newest entries of a group's log.",
-    ProposedCommand: "A command on its way from its proposer to the applier.",
+    LocalValue: "A command on its way to the applier, or its response on the way back.",
     SoloReports: "Where the engine of a group with one member reports its status.",
     LeaderContact: "When a replica has last heard from its leader.",
 
