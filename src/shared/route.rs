@@ -16,7 +16,9 @@ use bytes::Bytes;
 use psdb_core::env::{Instant, fork, timeout};
 use psdb_core::protocol::{Reply, ShardResponse};
 use psdb_core::query::{Brief, BriefAnswer};
-use psdb_core::transport::{BoxFuture, Found, Message, Transport, TransportError, Unencoded};
+use psdb_core::transport::{
+    BoxFuture, Found, Handler, Message, Transport, TransportError, Unencoded,
+};
 use psdb_core::{Address, DatabaseId, DocumentId, Error, Result, ShardId};
 use tokio::sync::watch;
 
@@ -139,6 +141,10 @@ impl Transport for OwnerRoute {
         query: &Brief<'_>,
     ) -> Option<BriefAnswer> {
         self.own()?.query_at_once(shard, database, query)
+    }
+
+    fn only_node(&self) -> Option<Arc<dyn Handler>> {
+        self.own()?.only_node()
     }
 
     fn call_unencoded<'a>(

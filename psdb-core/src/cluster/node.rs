@@ -24,8 +24,10 @@ use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
 use crate::storage::{Directory, DirectoryKind, PageCache, WalOptions};
 use crate::transport::in_process::{CLOSED, Network};
-use crate::transport::{BoxFuture, Found, Handler, Message, Service, Unencoded};
-use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, Result, ShardId};
+use crate::transport::{
+    BoxFuture, Found, Handler, Message, Service, SmallRead, SmallWrite, Unencoded, WrittenAtOnce,
+};
+use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, LogIndex, Result, ShardId};
 use crate::worker::{QueryBounds, Worker, WorkerOptions};
 
 /// How long stopping a node waits for its disk operations to end.
@@ -166,6 +168,14 @@ impl Handler for NodeHandler {
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
         self.worker.as_ref()?.get_at_once(shard, database, id)
+    }
+
+    fn read_at_once(&self, read: SmallRead<'_>) -> Option<(LogIndex, Vec<Found>)> {
+        self.worker.as_ref()?.read_at_once(read)
+    }
+
+    fn write_at_once<'a>(&'a self, write: SmallWrite<'a>) -> Option<WrittenAtOnce<'a>> {
+        self.worker.as_ref()?.write_at_once(write)
     }
 
     fn finishes(&self) -> u64 {

@@ -23,7 +23,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{RwLock, mpsc, oneshot};
+use tokio::sync::{RwLock, RwLockWriteGuard, mpsc, oneshot};
 
 use crate::env::{Env, Instant, Task, lending, task};
 use crate::protocol::TransactionLock;
@@ -103,6 +103,7 @@ pub(crate) struct Proposer {
     queue: mpsc::Sender<WaitingProposal>,
     quorum: QuorumWatch,
     limit: usize,
+    gate: Gate,
     _task: Task<()>,
 }
 
@@ -169,10 +170,16 @@ impl Proposer {
         let (queue, waiting) = mpsc::channel(config.waiting_requests);
         let quorum =
             QuorumWatch { env: env.clone(), group, raft, max_silence: 2 * config.election_max };
+        let (limit, config) = (config.waiting_requests, config.clone());
         let batcher =
-            Batcher { quorum: quorum.clone(), applier, log, waiting, config: config.clone(), gate };
+            Batcher { quorum: quorum.clone(), applier, log, waiting, config, gate: gate.clone() };
         let task = lending::spawn(batcher.run());
-        Proposer { queue, quorum, limit: config.waiting_requests, _task: task }
+        Proposer { queue, quorum, limit, gate, _task: task }
+    }
+
+    /// Keeps the task from writing entries until the result is dropped; `None` if it writes one.
+    pub(crate) fn pause(&self) -> Option<RwLockWriteGuard<'_, ()>> {
+        self.gate.try_write().ok()
     }
 
     /// Proposes one request and waits for its answer.
@@ -236,6 +243,18 @@ fn stopped(group: GroupId, outcome: Outcome) -> Error {
         reason: "this replica has stopped".into(),
         outcome,
     }
+}
+
+/// The error of the requests of an entry that the engine has not answered.
+pub(super) fn engine_failed(group: GroupId, error: &dyn std::error::Error) -> Error {
+    let (what, reason) = (group_name(group), reason_of(error));
+    Error::Unavailable { what, reason, outcome: Outcome::Unknown }
+}
+
+/// The error of the requests of an entry that has another number of answers.
+pub(super) fn wrong_answers(group: GroupId, answers: usize, requests: usize) -> Error {
+    let reason = format!("{answers} answers came for {requests} requests of {}", group_name(group));
+    Error::Internal { reason, outcome: Outcome::Unknown }
 }
 
 /// The task that writes log entries.
@@ -417,20 +436,8 @@ async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<Wai
         }
         // This replica has halted, and the others apply the entry.
         Ok(Ok((_, Answers(answers)))) if answers.is_empty() => stopped(*group, Outcome::Unknown),
-        Ok(Ok((_, Answers(answers)))) => Error::Internal {
-            reason: format!(
-                "{} answers came for {} requests of {}",
-                answers.len(),
-                count,
-                group_name(*group)
-            ),
-            outcome: Outcome::Unknown,
-        },
-        Ok(Err(error)) => Error::Unavailable {
-            what: group_name(*group),
-            reason: reason_of(&error),
-            outcome: Outcome::Unknown,
-        },
+        Ok(Ok((_, Answers(answers)))) => wrong_answers(*group, answers.len(), count),
+        Ok(Err(error)) => engine_failed(*group, &error),
         Err(error) => error,
     };
 

@@ -1,7 +1,7 @@
 //! The engine of a group that has one member, as all groups of an embedded database have.
 //!
 //! ```text
-//! write ─► next index ─► log, sync ─► applier ─► answers         all in the task of the proposer
+//! write ─► next index ─► log, sync ─► applier ─► answers     in the proposer's task, or at once
 //! ```
 //! The only member is a majority, so an entry is committed as soon as it is durable. That needs no
 //! messages, timers or tasks. The log has the same votes and entries as with the Raft library, so
@@ -46,6 +46,7 @@ type Members = BTreeMap<NodeId, Member>;
 struct Solo {
     own: Weak<Solo>,
     env: Env,
+    runtime: task::RuntimeId,
     node: NodeId,
     log: LogStore,
     applier: Applier,
@@ -96,6 +97,7 @@ pub(super) async fn start(
     let solo = Arc::new_cyclic(|own| Solo {
         own: own.clone(),
         env: options.env.clone(),
+        runtime: task::runtime_id(),
         node: options.node,
         log,
         applier,
@@ -200,7 +202,13 @@ impl Solo {
         self.log.note_committed(Some(log_id));
         let answers = self.applier.clone().apply([entry]).await;
         let answers = answers.map_err(|error| self.end(error.into()))?.pop().unwrap_or_default();
+        self.note_applied(log_id);
+        unfinished.finish();
+        Ok((log_id, answers))
+    }
 
+    /// Reports an entry, and starts a checkpoint if one is due.
+    fn note_applied(&self, log_id: LogId) {
         let mut checkpointed = 0;
         self.report(|metrics| {
             metrics.last_log_index = Some(log_id.index);
@@ -211,8 +219,6 @@ impl Solo {
         if log_id.index + 1 >= checkpointed + self.snapshot_after {
             self.start_checkpoint();
         }
-        unfinished.finish();
-        Ok((log_id, answers))
     }
 
     fn start_checkpoint(&self) {
@@ -288,6 +294,30 @@ impl Consensus for Solo {
             self.check_lead()?;
             Ok(self.append(EntryPayload::Normal(batch)).await?)
         })
+    }
+
+    fn write_at_once(&self, batch: Batch) -> Option<Result<(LogId, Answers), Fatal>> {
+        let (mut next, _applying) = (self.next.try_lock().ok()?, self.applying.try_lock().ok()?);
+        // The task of a checkpoint must not end with another runtime.
+        if self.metrics.borrow().state != ServerState::Leader || task::runtime_id() != self.runtime
+        {
+            return None;
+        }
+        let log_id = *next;
+        let entry = Entry { log_id, payload: EntryPayload::Normal(batch) };
+        let turn = self.applier.turn_for(&entry)?;
+
+        let unfinished = Unfinished(Some(self));
+        let written = self.log.append_at_once(&entry).map(|durable| {
+            next.index += 1;
+            durable.map_err(|error| self.end(error.into()))?;
+            self.log.note_committed(Some(log_id));
+            let answers = turn.apply(entry).map_err(|error| self.end(error.into()))?;
+            self.note_applied(log_id);
+            Ok((log_id, answers))
+        });
+        unfinished.finish();
+        written
     }
 
     fn confirm_lead(&self) -> BoxFuture<'_, Result<(), LeadError>> {

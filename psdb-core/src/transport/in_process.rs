@@ -316,7 +316,7 @@ impl Transport for InProcess {
     }
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
-        self.only_handler()?.get_at_once(shard, database, id)
+        self.only_node()?.get_at_once(shard, database, id)
     }
 
     fn query_at_once(
@@ -325,7 +325,16 @@ impl Transport for InProcess {
         database: DatabaseId,
         query: &Brief<'_>,
     ) -> Option<BriefAnswer> {
-        self.only_handler()?.query_at_once(shard, database, query)
+        self.only_node()?.query_at_once(shard, database, query)
+    }
+
+    /// While there are faults, each request has to pass the network.
+    fn only_node(&self) -> Option<Arc<dyn Handler>> {
+        let state = self.network.0.state.lock();
+        let is_direct = self.network.0.has_one_node
+            && state.handlers.len() == 1
+            && state.faults == Faults::default();
+        state.handlers.values().next().filter(|_| is_direct).cloned()
     }
 
     fn call_unencoded<'a>(
@@ -333,7 +342,7 @@ impl Transport for InProcess {
         to: &'a Address,
         call: Unencoded<'a>,
     ) -> Option<BoxFuture<'a, Result<Reply<ShardResponse>, TransportError>>> {
-        let handler = self.only_handler()?;
+        let handler = self.only_node()?;
         Some(Box::pin(async move {
             let Some(reply) = handler.handle_unencoded(call) else { return Ok(Reply::NotHere) };
             let env = &self.network.0.env;
@@ -360,15 +369,6 @@ impl Transport for InProcess {
 }
 
 impl InProcess {
-    /// The node of a network that has only one, unless there are faults.
-    fn only_handler(&self) -> Option<Arc<dyn Handler>> {
-        let state = self.network.0.state.lock();
-        let is_direct = self.network.0.has_one_node
-            && state.handlers.len() == 1
-            && state.faults == Faults::default();
-        state.handlers.values().next().filter(|_| is_direct).cloned()
-    }
-
     async fn exchange(&self, to: &Address, message: Message) -> CallResult {
         match message.service {
             Service::Raft => self.send_bundled(to, message).await,

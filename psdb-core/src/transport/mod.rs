@@ -12,6 +12,7 @@
 //! - `successor`: notices that a silent leader was replaced.
 //! - `old_nodes`: refuses a cluster of a release that is too old.
 //! - `in_process`: a network inside one process.
+//! - `at_once`: requests of an embedded database that need no message.
 //! - `bundle`: messages of one moment, sent together.
 //! - `fault`: seeded loss, delay, duplication and partitions for that network.
 //!
@@ -26,6 +27,7 @@
 //! **See also:** [`crate::protocol`] for the requests and replies; the package `psdb` for real
 //! networks.
 
+mod at_once;
 mod bundle;
 mod fault;
 pub mod in_process;
@@ -34,24 +36,31 @@ pub(crate) mod old_nodes;
 mod successor;
 
 pub use crate::protocol as message;
+pub(crate) use at_once::SmallWork;
+pub use at_once::{SmallRead, SmallWrite};
 pub use leader_caller as redirect;
 
 use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::protocol::{Reply, ShardEnvelope, ShardResponse};
 use crate::query::{Brief, BriefAnswer};
-use crate::types::{Address, DatabaseId, DocumentId, GroupId, ShardId};
+use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, LogIndex, ShardId};
 
 /// The boxed future that async methods of trait objects return.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The result of reading by an id: the encoded document, if there is one.
 pub type Found = Option<Bytes>;
+
+/// The result of [`Handler::write_at_once`].
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub type WrittenAtOnce<'a> = BoxFuture<'a, Option<Result<ShardResponse, Error>>>;
 
 /// Which part of a node a message is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -156,6 +165,13 @@ pub trait Transport: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns the node for [`Handler::read_at_once`] and [`Handler::write_at_once`], if the
+    /// cluster is one node in this process.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn only_node(&self) -> Option<Arc<dyn Handler>> {
+        None
+    }
+
     /// As [`Transport::call`] through [`Handler::handle_unencoded`], if the cluster is one node in
     /// this process. The request is never delivered twice.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
@@ -202,6 +218,20 @@ pub trait Handler: Send + Sync + 'static {
         _database: DatabaseId,
         _id: &DocumentId,
     ) -> Option<Found> {
+        None
+    }
+
+    /// As [`Handler::get_at_once`], in a transaction whose earlier reads are unchanged. Returns the
+    /// index of the state, and the first of the documents.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn read_at_once(&self, _read: SmallRead<'_>) -> Option<(LogIndex, Vec<Found>)> {
+        None
+    }
+
+    /// Applies a write on this thread, if it is alone and waits only for the disk. After either
+    /// `None` it is not applied, and the caller sends a message.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn write_at_once<'a>(&'a self, _write: SmallWrite<'a>) -> Option<WrittenAtOnce<'a>> {
         None
     }
 

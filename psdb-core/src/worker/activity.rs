@@ -11,7 +11,7 @@ use crate::protocol::{Operation, ShardRequest, TransactionRequest, WorkerActivit
 pub(super) struct Activity {
     since: Instant,
     pub(super) reads: Histogram,
-    writes: Histogram,
+    pub(super) writes: Histogram,
     queries: Histogram,
 }
 

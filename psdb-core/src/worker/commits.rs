@@ -54,9 +54,12 @@ pub(super) struct Received {
 impl Received {
     /// The command that answers this write.
     pub(super) fn command(&self, commits: Vec<Commit>, note: Note) -> Command {
-        let memo = Memo { content: self.content, note };
-        Command::Commit(Box::new(Commits { database: self.database, commits, memo }))
+        command_of(self.database, commits, Memo { content: self.content, note })
     }
+}
+
+pub(super) fn command_of(database: DatabaseId, commits: Vec<Commit>, memo: Memo) -> Command {
+    Command::Commit(Box::new(Commits { database, commits, memo }))
 }
 
 /// The writes that are under way to shards with one replica.
@@ -70,7 +73,7 @@ pub(super) struct LocalWrites {
 }
 
 /// Counts a write until this is dropped.
-struct LocalWrite<'a>(&'a LocalWrites);
+pub(super) struct LocalWrite<'a>(&'a LocalWrites);
 
 impl LocalWrites {
     /// Makes the next writes yield. A connection polls its message once itself, and must not wait
@@ -85,11 +88,17 @@ impl LocalWrites {
         self.count.fetch_add(1, Ordering::Relaxed);
         LocalWrite(self)
     }
+
+    /// Counts a write, unless another one is under way.
+    pub(super) fn begin_first(&self) -> Option<LocalWrite<'_>> {
+        let counted = self.count.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed);
+        counted.is_ok().then(|| LocalWrite(self))
+    }
 }
 
 impl LocalWrite<'_> {
     /// Whether no other write is under way or about to begin.
-    async fn is_alone(&self) -> bool {
+    pub(super) async fn is_alone(&self) -> bool {
         let LocalWrites { count, is_gathering, alone_in_a_row } = self.0;
         let is_alone = || count.load(Ordering::Relaxed) == 1;
         let streak = alone_in_a_row.load(Ordering::Relaxed);
@@ -212,10 +221,7 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let request = Some(write.request);
         let mutations = || commits.iter().flat_map(|commit| &commit.mutations);
-        let bodies = mutations().filter_map(WriteOp::fields).try_for_each(|body| {
-            check_sent(body)?;
-            EncodedDocument::check(body)
-        });
+        let bodies = check_bodies(&commits);
         let are_checked = bodies.is_ok();
         // Among several commits, one with a wrong body fails by itself when it is applied.
         let alone = if commits.len() > 1 { Ok(()) } else { bodies };
@@ -268,8 +274,17 @@ pub(super) fn answered(applied: Applied<Response>) -> Answer<ShardResponse> {
     }
 }
 
+/// Checks the bodies of commits, as [`Group::propose_checked`] requires.
+pub(super) fn check_bodies(commits: &[Commit]) -> Result<()> {
+    let mutations = commits.iter().flat_map(|commit| &commit.mutations);
+    mutations.filter_map(WriteOp::fields).try_for_each(|body| {
+        check_sent(body)?;
+        EncodedDocument::check(body)
+    })
+}
+
 /// Checks what refuses a request as a whole.
-fn check_request(commits: &[Commit]) -> Result<()> {
+pub(super) fn check_request(commits: &[Commit]) -> Result<()> {
     let size = |commit: &Commit| commit.conditions.len().max(commit.mutations.len()).max(1);
     check_count(commits.iter().map(size).sum())?;
     commits.iter().try_for_each(|commit| {

@@ -48,6 +48,7 @@ mod recovery_fence;
 mod replicas;
 mod service;
 mod slow_queries;
+mod small_writes;
 mod stale;
 mod stopped;
 mod survivor;
@@ -72,8 +73,13 @@ use crate::query::{Brief, BriefAnswer, Programs};
 use crate::raft::{Group, LogHome, Permitted, RaftConfig, Repairs};
 use crate::shard::Shard;
 use crate::storage::Directory;
-use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport, Unencoded};
-use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Result, ShardId};
+use crate::transport::{
+    BoxFuture, Found, Handler, Message, Service, SmallRead, SmallWrite, Transport, Unencoded,
+    WrittenAtOnce,
+};
+use crate::types::{
+    Address, DatabaseId, DocumentId, Error, GroupId, LogIndex, NodeId, Result, ShardId,
+};
 pub use expiry::ExpiryFigures;
 pub use feed::FeedFigures;
 pub use query_bounds::QueryBounds;
@@ -461,6 +467,14 @@ impl Handler for Worker {
         }
         let answer = self.core.run_brief(&replica, view, query)?.ok();
         answer.inspect(|_| self.core.activity.reads.count_shortest())
+    }
+
+    fn read_at_once(&self, read: SmallRead<'_>) -> Option<(LogIndex, Vec<Found>)> {
+        self.core.read_at_once(read).inspect(|_| self.core.activity.reads.count_shortest())
+    }
+
+    fn write_at_once<'a>(&'a self, write: SmallWrite<'a>) -> Option<WrittenAtOnce<'a>> {
+        self.core.write_at_once(write)
     }
 
     fn finishes(&self) -> u64 {

@@ -17,7 +17,7 @@ use super::expiry::Caller;
 use super::fast_path::run_fast;
 use super::intent_wait::still_locked;
 use super::wait_queues::QueuePlace;
-use crate::codec::frame;
+use crate::codec::{EncodedDocument, frame};
 use crate::env::Instant;
 use crate::protocol::{
     Envelope, Framed as _, IndexDefinition, MasterResponse, ReadFrom, Reads, Reply, ShardEnvelope,
@@ -26,11 +26,11 @@ use crate::protocol::{
 use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
-use crate::transport::Message;
+use crate::transport::{Found, Message};
 use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
 
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
-const FIRST_BYTES: usize = 1 << 20;
+pub(super) const FIRST_BYTES: usize = 1 << 20;
 /// The most bytes of documents for a [`ShardRequest::Get`], which may name one id many times. No
 /// message between processes is longer.
 const GET_BYTES: usize = 64 << 20;
@@ -400,7 +400,7 @@ impl Core {
         }
     }
 
-    /// Reads documents by their ids, until they have `limit` bytes together.
+    /// As [`first_documents`], on a blocking thread if that is needed.
     async fn get(
         &self,
         replica: &Group<Shard>,
@@ -408,19 +408,7 @@ impl Core {
         ids: Vec<DocumentId>,
         limit: usize,
     ) -> Answer<ShardResponse> {
-        let read = move || {
-            let mut documents = Vec::with_capacity(ids.len());
-            let mut bytes = 0;
-            for id in &ids {
-                let found = view.get(id)?.map(|found| found.bytes().clone());
-                bytes += found.as_ref().map_or(0, Bytes::len);
-                documents.push(found);
-                if bytes >= limit {
-                    break;
-                }
-            }
-            Ok(ShardResponse::Documents(documents))
-        };
+        let read = move || Ok(ShardResponse::Documents(first_documents(&view, &ids, limit)?));
 
         // If no page has to be read from disk, the work is shorter than a change of threads.
         match run_fast(replica, &read) {
@@ -428,6 +416,25 @@ impl Core {
             None => self.env.blocking(read).await,
         }
     }
+}
+
+/// Reads documents by their ids, until they have `limit` bytes together.
+pub(super) fn first_documents(
+    view: &DatabaseView,
+    ids: &[DocumentId],
+    limit: usize,
+) -> Result<Vec<Found>, Error> {
+    let mut documents = Vec::with_capacity(ids.len());
+    let mut bytes = 0;
+    for id in ids {
+        let found = view.get(id)?.map(EncodedDocument::into_bytes);
+        bytes += found.as_ref().map_or(0, Bytes::len);
+        documents.push(found);
+        if bytes >= limit {
+            break;
+        }
+    }
+    Ok(documents)
 }
 
 /// The error that makes a client get around a damaged page, which its request has met.

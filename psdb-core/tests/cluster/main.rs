@@ -72,6 +72,7 @@ mod rules;
 mod sessions;
 mod slow_disk;
 mod slow_links;
+mod small_writes;
 mod snapshots;
 mod solo;
 mod space;

@@ -1,12 +1,14 @@
-//! Reads of an embedded database that need no message, no task and no timer.
+//! Requests to an embedded database that need no message, no task and no timer.
 //!
 //! The client calls the worker on its own thread. If the worker cannot answer at once, or has an
-//! error, the same read is sent as a message.
+//! error before it writes, the same request is sent as a message.
 
 use super::router::{MAX_ROUTE_AGE, RouterCore};
+use super::shard_write::WriteCall;
+use crate::protocol::{Committed, ShardResponse, shard_calls};
 use crate::query::{Brief, BriefAnswer};
-use crate::transport::Found;
-use crate::types::{DocumentId, ShardId};
+use crate::transport::{Found, SmallWork, SmallWrite};
+use crate::types::{DocumentId, GroupId, Result, ShardId};
 
 impl RouterCore {
     /// Reads a document.
@@ -36,5 +38,34 @@ impl RouterCore {
             take(*shard, transport.query_at_once(*shard, route.info.id, &query)?);
         }
         (finishes() == before).then_some(())
+    }
+
+    /// Applies a write. After `None` it is not applied.
+    pub(crate) async fn write_at_once(
+        &self,
+        (shard, call): (ShardId, &WriteCall),
+        work: SmallWork<'_>,
+    ) -> Option<Result<ShardResponse>> {
+        let node = self.only_node().filter(|_| call.idempotency_key.is_none())?;
+        if self.has_passed(call.deadline) {
+            return None;
+        }
+        let response = node.write_at_once(SmallWrite { shard, work })?.await?;
+        if let Some(index) = response.as_ref().ok().and_then(ShardResponse::written_at) {
+            self.session.observe(GroupId::of_shard(shard), index);
+        }
+        Some(response)
+    }
+
+    /// As [`RouterCore::write_at_once`], for commits or a change.
+    pub(crate) async fn commit_at_once(
+        &self,
+        (shard, call): (ShardId, &WriteCall),
+        work: SmallWork<'_>,
+    ) -> Option<Result<Committed>> {
+        Some(self.write_at_once((shard, call), work).await?.and_then(|response| match response {
+            ShardResponse::Committed(committed) => Ok(*committed),
+            _ => Err(shard_calls::unexpected(shard)),
+        }))
     }
 }

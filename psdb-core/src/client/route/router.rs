@@ -44,7 +44,7 @@ use crate::protocol::{
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
-use crate::transport::{BoxFuture, Message, Service, Transport};
+use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{Address, Error, Feature, GroupId, Outcome, RequestId, Result, ShardId};
 
 /// How old a copy of a database's settings may be when a query uses it.
@@ -214,6 +214,11 @@ impl RouterCore {
     pub(super) fn route_within_process(&self, name: &str) -> Option<(&dyn Transport, Arc<Route>)> {
         let transport = self.caller.transport();
         transport.is_within_process().then(|| Some((transport, self.cache.route(name)?)))?
+    }
+
+    /// See [`Transport::only_node`].
+    pub(crate) fn only_node(&self) -> Option<Arc<dyn Handler>> {
+        self.caller.transport().only_node()
     }
 
     /// The deadline of a request that begins now.

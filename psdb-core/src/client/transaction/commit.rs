@@ -21,10 +21,10 @@ use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
 use crate::protocol::{
     FeedOrder, ReadFrom, Receipt, RequestOwner, Seen, ShardResponse, TransactionId,
-    TransactionPart, TransactionRequest, TransactionResponse, Writes,
+    TransactionPart, TransactionRequest, TransactionResponse, Writes, shard_calls,
 };
 use crate::sorted::SortedMap;
-use crate::transport::BoxFuture;
+use crate::transport::{BoxFuture, SmallWork};
 use crate::types::{DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_planted};
 
 /// How long leaders wait for the client before they decide a small transaction themselves.
@@ -85,7 +85,11 @@ impl Transaction {
             }
             let voters: Vec<ShardId> = prepare_round.parts.keys().copied().collect();
             let result = match voters.len() {
-                0 | 1 => prepare_round.run().await,
+                0 => Ok(()),
+                1 => match prepare_round.vote_at_once().await {
+                    Some(vote) => vote.map(drop),
+                    None => Box::pin(prepare_round.run()).await,
+                },
                 _ => {
                     let task = self.router().env().spawn(prepare_round.run()).keep_running();
                     task.await.unwrap_or_else(|_| Err(stopped()))
@@ -252,11 +256,24 @@ impl PrepareRound {
             self.router.begin_write((shard, DatabaseId(0)), call, 1).owned_by(self.owner);
         let prepare =
             TransactionRequest::Prepare { request: write.id(), holder: self.holder, part };
-        match write.send(prepare.into()).await? {
-            ShardResponse::Transaction(TransactionResponse::Voted { refusal, order, .. }) => {
-                refusal.map_or(Ok(order), Err)
-            }
-            _ => Err(write.unexpected()),
+        vote_in(shard, write.send(prepare.into()).await?)
+    }
+
+    /// The vote on the only part, if it needs no message.
+    async fn vote_at_once(&self) -> Option<Result<FeedOrder>> {
+        let (shard, part) = self.parts.iter().next()?;
+        let call = WriteCall::without_key(self.deadline);
+        let response = self.router.write_at_once((*shard, &call), SmallWork::Vote(part)).await?;
+        Some(response.and_then(|response| vote_in(*shard, response)))
+    }
+}
+
+/// The order of a yes, or the reason of a no.
+fn vote_in(shard: ShardId, response: ShardResponse) -> Result<FeedOrder> {
+    match response {
+        ShardResponse::Transaction(TransactionResponse::Voted { refusal, order, .. }) => {
+            refusal.map_or(Ok(order), Err)
         }
+        _ => Err(shard_calls::unexpected(shard)),
     }
 }

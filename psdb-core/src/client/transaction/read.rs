@@ -19,11 +19,16 @@ use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::QueryHandle;
 use crate::codec::EncodedDocument;
 use crate::protocol::shard_calls::{self, ShardCall as _};
-use crate::protocol::{DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope};
+use crate::protocol::{DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, key_of};
 use crate::query::PendingDocuments;
 use crate::sorted::SortedMap;
-use crate::transport::BoxFuture;
-use crate::types::{DatabaseId, DocumentId, Error, PlantedBug, Result, ShardId, is_planted};
+use crate::transport::{BoxFuture, Found, SmallRead};
+use crate::types::{
+    DatabaseId, DocumentId, Error, LogIndex, PlantedBug, Result, ShardId, is_planted,
+};
+
+/// The ids that one shard is asked for.
+type ShardIds = (ShardId, Vec<DocumentId>);
 
 /// The documents of one database that a transaction has written.
 pub(crate) struct OwnWrites {
@@ -138,17 +143,15 @@ impl Transaction {
 
         // An answer may end before the last id.
         while !missing.is_empty() {
-            let request = |(shard, places): (&ShardId, &Vec<usize>)| {
-                let ids = places.iter().map(|at| ids[*at].clone()).collect();
-                (*shard, shard_calls::GetFirst { database, ids }.into())
+            let asked = |(shard, places): (&ShardId, &Vec<usize>)| {
+                (*shard, places.iter().map(|at| ids[*at].clone()).collect())
             };
-            let answers = self.read(missing.iter().map(request).collect(), None).await?;
-            for (places, answer) in missing.values_mut().zip(answers) {
-                let shard = answer.shard;
-                let documents = shard_calls::GetFirst::response(shard, answer.response).ok();
-                let documents = documents.filter(|it| (1..=places.len()).contains(&it.len()));
-                let documents =
-                    documents.ok_or_else(|| shard_calls::unexpected(shard).not_applied())?;
+            let asked: Vec<_> = missing.iter().map(asked).collect();
+            let answers = match self.get_at_once(database, &asked) {
+                Some(documents) => vec![documents],
+                None => self.get_first(database, asked).await?,
+            };
+            for (places, documents) in missing.values_mut().zip(answers) {
                 for (at, bytes) in places.drain(..documents.len()).zip(documents) {
                     let found = bytes.map(|bytes| self.router().received(bytes)).transpose()?;
                     self.0.state.lock().remember((database, ids[at].clone()), found.as_ref());
@@ -158,6 +161,40 @@ impl Transaction {
             missing.retain(|_, places| !places.is_empty());
         }
         Ok(())
+    }
+
+    /// As [`Transaction::get_first`] without a message, if the transaction reads only one shard.
+    fn get_at_once(&self, database: DatabaseId, asked: &[ShardIds]) -> Option<Vec<Found>> {
+        let (node, [(shard, ids)]) = (self.router().only_node()?, asked) else { return None };
+        let seen = {
+            let seen = &self.0.state.lock().seen;
+            seen.keys().all(|read| read == shard).then(|| seen.get(shard).cloned())?
+        };
+        let read = SmallRead { shard: *shard, database, ids, seen: seen.unwrap_or_default() };
+        let (since, documents) = node.read_at_once(read)?;
+        let reads = Reads::of_keys(database, ids.iter().map(key_of).collect());
+        self.note_read(*shard, since, Some(&reads));
+        Some(documents)
+    }
+
+    /// Reads the first of the documents that each shard is asked for, at least one.
+    #[inline(never)]
+    fn get_first(
+        &self,
+        database: DatabaseId,
+        asked: Vec<ShardIds>,
+    ) -> BoxFuture<'_, Result<Vec<Vec<Found>>>> {
+        Box::pin(async move {
+            let counts: Vec<usize> = asked.iter().map(|(_, ids)| ids.len()).collect();
+            let request = |(shard, ids)| (shard, shard_calls::GetFirst { database, ids }.into());
+            let answers = self.read(asked.into_iter().map(request).collect(), None).await?;
+            let documents = |(ShardAnswer { shard, response, .. }, count)| {
+                let documents = shard_calls::GetFirst::response(shard, response).ok();
+                let documents = documents.filter(|it| (1..=count).contains(&it.len()));
+                documents.ok_or_else(|| shard_calls::unexpected(shard).not_applied())
+            };
+            answers.into_iter().zip(counts).map(documents).collect()
+        })
     }
 
     /// Sends reads to their shards, and then checks that all that was read is one consistent
@@ -212,12 +249,17 @@ impl Transaction {
             Err(raised @ Error::LambdaRaised { .. }) => return Err(self.fail(raised.clone())),
             Err(_) => return answer.map(|_| None),
         };
+        self.note_read(shard, since, reads.as_ref());
+        answer.map(|(.., answer)| answer)
+    }
+
+    /// Adds `reads` to those on a shard, which are all unchanged up to the entry `since`.
+    fn note_read(&self, shard: ShardId, since: LogIndex, reads: Option<&Reads>) {
         let mut state = self.0.state.lock();
         let seen: &mut Seen = state.seen.entry(shard).or_default();
         seen.since = since;
-        if let Some(reads) = &reads {
+        if let Some(reads) = reads {
             add(&mut seen.reads, reads);
         }
-        answer.map(|(.., answer)| answer)
     }
 }

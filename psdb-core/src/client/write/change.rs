@@ -22,8 +22,8 @@ use crate::protocol::{
     CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, WriteReceipt,
     Written, shard_calls,
 };
-use crate::query::Bindings;
-use crate::transport::BoxFuture;
+use crate::query::{Bindings, BoundPrograms};
+use crate::transport::{BoxFuture, SmallWork};
 use crate::types::{DocumentId, Error, Result, ShardId, validate_document_id};
 
 /// A changed document, and the position of the change.
@@ -85,13 +85,22 @@ impl Database {
             content.bytes(&frame::encode(&(change, conditions, bindings.without_now())));
         });
         let changed = self.write_routed(call, |route| async move {
-            let place @ (shard, _) = (shard_of(&route, id)?, route.info.id);
+            let place @ (shard, database) = (shard_of(&route, id)?, route.info.id);
+            if router.is_within_process() {
+                let programs = BoundPrograms::new(router.programs(), bindings.clone());
+                let work = SmallWork::Change(database, (change, &programs), conditions);
+                if let Some(committed) = router.commit_at_once((shard, &call), work).await {
+                    return Changed::of(shard, committed?);
+                }
+            }
+
             let work = Work::Change {
                 change: change.clone(),
                 conditions: conditions.to_vec(),
                 bindings: Box::new(bindings.clone()),
             };
-            match router.begin_write(place, call, 1).commit(work).await? {
+            let send = async move { router.begin_write(place, call, 1).commit(work).await };
+            match Box::pin(send).await? {
                 WriteAnswer::Own(committed) => Changed::of(shard, committed),
                 WriteAnswer::Old(receipt) => {
                     Changed::of_old(shard, &receipt, (id, change.returned)).map(Some)

@@ -11,7 +11,7 @@ use crate::client::route::router::{Router, RouterCore};
 use crate::client::route::shard_write::{WriteAnswer, WriteCall};
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, Note, Work, WriteOp, WriteReceipt, Written};
-use crate::transport::BoxFuture;
+use crate::transport::{BoxFuture, SmallWork};
 use crate::types::{DocumentId, Error, Result};
 
 /// Commits for one shard. They share a log entry, and each succeeds or fails by itself.
@@ -126,12 +126,15 @@ impl Router {
 
 async fn write(
     router: Arc<RouterCore>,
-    place @ (shard, _): Place,
+    place @ (shard, database): Place,
     commits: Vec<Commit>,
     call: WriteCall,
 ) -> Result<Vec<Result<Updated>>> {
-    let written = router.write_batch(place, Batch::only(commits), call).await?;
-    let WriteReceipt { term, index, results } = written.receipt;
+    let at_once = router.commit_at_once((shard, &call), SmallWork::Commits(database, &commits));
+    let WriteReceipt { term, index, results } = match at_once.await {
+        Some(committed) => committed?.into_receipt(),
+        None => router.write_batch(place, Batch::only(commits), call).await?.receipt,
+    };
     let updated = |Written { version }| Updated { version, shard, term, index };
     Ok(results.into_iter().map(|result| result.map(updated)).collect())
 }

@@ -200,7 +200,9 @@ impl WriteOne {
                 return Ok(self.compute(Returned::Nothing).await?.1.updated);
             }
             let router = self.database.router();
-            self.arguments.check(router.programs(), [None, None, None], router.env().now())?;
+            if !self.arguments.shared.values()?.is_empty() {
+                self.arguments.check(router.programs(), [None, None, None], router.env().now())?;
+            }
 
             let id = self.id.clone();
             let mut required = self.required;

@@ -32,6 +32,12 @@ pub(crate) trait Consensus: Send + Sync {
     /// if [`Consensus::library`] exists, or to end the engine.
     fn write(&self, batch: Batch) -> BoxFuture<'_, Result<(LogId, Answers), WriteError>>;
 
+    /// As [`Consensus::write`] on this thread, if that needs no other node and little time. After
+    /// `None` nothing was appended.
+    fn write_at_once(&self, _batch: Batch) -> Option<Result<(LogId, Answers), Fatal>> {
+        None
+    }
+
     /// Confirms that this replica leads, and waits until it has applied the commit index.
     fn confirm_lead(&self) -> BoxFuture<'_, Result<(), LeadError>>;
 

@@ -16,6 +16,7 @@
 //! **See also:** `membership`, which changes the members of a group. Its owner decides which
 //! members it has.
 
+mod at_once;
 mod check;
 mod clocks;
 mod damage;

@@ -37,21 +37,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::Core;
-use super::commits::Received;
+use super::commits::{Received, command_of};
 use super::service::Answer;
 use super::wait_queues::{QueuePlace, drain};
+use super::{Core, small_writes};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, lending};
 use crate::protocol::{
-    DocumentChange, Edit, Expected, Fields, Reads, ShardResponse, Target, WriteOp,
+    DocumentChange, Edit, Expected, Fields, Memo, Reads, ShardResponse, Target, WriteOp,
 };
 use crate::query::BoundPrograms;
 use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::{Shard, check_sent};
-use crate::types::{DocumentId, Error, Outcome, ShardId, validate_document_id};
-use plan::Pace;
+use crate::types::{DatabaseId, DocumentId, Error, Outcome, ShardId, validate_document_id};
+use plan::{Pace, Planner, Step};
 use round::Round;
 
 /// The most changes that wait in one queue.
@@ -184,7 +184,7 @@ impl Core {
         request: ChangeRequest,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
-        check(&request)?;
+        check(&request.change, &request.conditions)?;
         let Received { shard, database, .. } = request.write;
         let id = if let Target::Id(id) = &request.change.target { Some(id) } else { None };
         let held = self.wait_queues.on((shard, database), id.into_iter());
@@ -347,6 +347,36 @@ impl Core {
     }
 }
 
+/// Plans and applies a change on this thread (`small_writes`); `None` if it needs a round.
+pub(super) fn at_once(
+    replica: &Group<Shard>,
+    database: DatabaseId,
+    request @ (change, _): (&DocumentChange, &BoundPrograms),
+    conditions: &[Expected],
+) -> Option<Result<ShardResponse, Error>> {
+    if replica.reads_may_wait() || check(change, conditions).is_err() {
+        return None;
+    }
+    let mut plan = None;
+    let make = |time| {
+        let view = replica.whole_state().ok()?.database(database).ok()?;
+        let mut planner = Planner::new(view, (replica.level(), time), 1);
+        let Ok(Step::Write(planned, seen)) = planner.plan(request, conditions, &Pace::Brief) else {
+            return None;
+        };
+        let (commit, note) = round::commit_of(plan.insert(planned), seen, change);
+        Some(command_of(database, vec![commit], Memo { content: None, note }))
+    };
+    let mut answer = small_writes::committed(replica.propose_at_once(make, false)?)?;
+    if let Ok(ShardResponse::Committed(committed)) = &mut answer {
+        if committed.outdated().is_some() {
+            return None;
+        }
+        round::add_large_document(replica, database, committed, plan.as_deref());
+    }
+    Some(answer)
+}
+
 /// What is known of a change before it is planned. Of a lambda's result nothing is known, so it
 /// counts as a deletion.
 fn known_part(change: &DocumentChange) -> Option<WriteOp> {
@@ -377,8 +407,7 @@ fn stopped(shard: ShardId) -> Error {
 }
 
 /// Checks a change as far as this is possible without the documents.
-fn check(request: &ChangeRequest) -> Result<(), ProposeError> {
-    let ChangeRequest { change, conditions, .. } = request;
+fn check(change: &DocumentChange, conditions: &[Expected]) -> Result<(), ProposeError> {
     let is_of_target = |condition: &Expected| {
         matches!(condition, Expected::CreatedAt { .. } | Expected::Absent(_))
             && matches!(&change.target, Target::Id(target) if condition.id() == target)

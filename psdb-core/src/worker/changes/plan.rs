@@ -70,6 +70,8 @@ pub(super) struct Planner {
     full: Option<Error>,
     /// The documents that earlier changes have planned to write.
     pending: PendingDocuments,
+    /// The last of them. It joins `pending` only if another change follows.
+    last: Option<(DocumentId, Option<EncodedDocument>)>,
     /// The searches of earlier changes, with the results that are left.
     searches: Vec<Search>,
 }
@@ -88,7 +90,7 @@ impl Planner {
         changes: usize,
     ) -> Planner {
         let pending = PendingDocuments::default();
-        Planner { view, level, now, changes, full: None, pending, searches: Vec::new() }
+        Planner { view, level, now, changes, full: None, pending, last: None, searches: Vec::new() }
     }
 
     /// Refuses all changes but deletions with this error, if there is one.
@@ -108,6 +110,9 @@ impl Planner {
         conditions: &[Expected],
         pace: &Pace,
     ) -> Result<Step> {
+        if let Some((id, document)) = self.last.take() {
+            self.pending.put(id, document);
+        }
         let is_too_large = |bytes| matches!(pace, Pace::Brief) && bytes > BRIEF_BYTES;
         if is_too_large(size_bytes(&change.edit) + programs.size_bytes()) {
             return Ok(Step::Long);
@@ -141,7 +146,7 @@ impl Planner {
         if let (Some(full), Some(_)) = (&self.full, &planned.new) {
             return Err(full.clone());
         }
-        self.pending.put(id, planned.new.clone());
+        self.last = Some((id, planned.new.clone()));
         Ok(Step::Write(Box::new(planned), seen))
     }
 

@@ -8,7 +8,9 @@ use std::mem;
 use super::plan::{Pace, Planner, Step};
 use super::{ChangeRequest, Lead, Waiting};
 use crate::codec::{EncodedDocument, digest};
-use crate::protocol::{ChangeOutcome, Commit, Committed, Kept, Note, Returned, ShardResponse};
+use crate::protocol::{
+    ChangeOutcome, Commit, Committed, DocumentChange, Expected, Kept, Note, Returned, ShardResponse,
+};
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
 use crate::shard::{Command, Planned, Response, Shard, ShardView, with_times};
 use crate::types::{Code, DatabaseId, DocumentId, Error, PlantedBug, Timestamp, is_planted};
@@ -93,14 +95,8 @@ impl Round {
         match step {
             Ok(Step::Write(planned, seen)) => {
                 let bytes = planned.size_bytes();
-                let mutations = vec![planned.operation.clone()];
-                let note = Note::Change { id: planned.id.clone(), returned: change.returned };
-                self.propose(
-                    waiting,
-                    vec![Commit { conditions: vec![seen], mutations }],
-                    note,
-                    Some(planned),
-                );
+                let (commit, note) = commit_of(&planned, seen, change);
+                self.propose(waiting, vec![commit], note, Some(planned));
                 return bytes;
             }
             Ok(Step::Long) => self.long.push(waiting),
@@ -205,6 +201,16 @@ impl Round {
     }
 }
 
+/// The commit that applies a plan if the document is as `seen`, and the note for its answer.
+pub(super) fn commit_of(
+    planned: &Planned,
+    seen: Expected,
+    change: &DocumentChange,
+) -> (Commit, Note) {
+    let commit = Commit { conditions: vec![seen], mutations: vec![planned.operation.clone()] };
+    (commit, Note::Change { id: planned.id.clone(), returned: change.returned })
+}
+
 /// The answer to a change. `planned` has the plan, if this attempt was proposed.
 fn respond(
     replica: &Group<Shard>,
@@ -213,26 +219,24 @@ fn respond(
     planned: Option<&Planned>,
 ) -> Answer<ShardResponse> {
     let mut answer = answered(applied)?;
-    if let ShardResponse::Committed(committed) = &mut answer
-        && let Some(large) = large_document(replica, request, committed, planned)
-    {
-        committed.document = Kept::Document(large.bytes().clone());
+    if let ShardResponse::Committed(committed) = &mut answer {
+        add_large_document(replica, request.write.database, committed, planned);
     }
     if request.is_old { Ok(old_clients::changed(replica, request, answer)?) } else { Ok(answer) }
 }
 
-/// The returned document, if it was too large for the answer in the log, and the plan or the shard
-/// has it.
-fn large_document(
+/// Adds the returned document to an answer, if it was too large for the answer in the log, and the
+/// plan or the shard has it.
+pub(super) fn add_large_document(
     replica: &Group<Shard>,
-    request: &ChangeRequest,
-    committed: &Committed,
+    database: DatabaseId,
+    committed: &mut Committed,
     planned: Option<&Planned>,
-) -> Option<EncodedDocument> {
+) {
     let (Kept::TooLarge { digest, created_at, updated_at }, Note::Change { id, returned }) =
         (&committed.document, &committed.memo.note)
     else {
-        return None;
+        return;
     };
     let checked = |candidate: &EncodedDocument| {
         let document = with_times(candidate, *created_at, *updated_at).ok()?;
@@ -242,8 +246,11 @@ fn large_document(
         Returned::Old => planned.old.as_ref(),
         _ => planned.new.as_ref(),
     });
-    of_plan.and_then(checked).or_else(|| {
-        let view = replica.whole_state().ok()?.database(request.write.database).ok()?;
+    let large = of_plan.and_then(checked).or_else(|| {
+        let view = replica.whole_state().ok()?.database(database).ok()?;
         checked(&view.get(id).ok()??)
-    })
+    });
+    if let Some(large) = large {
+        committed.document = Kept::Document(large.into_bytes());
+    }
 }

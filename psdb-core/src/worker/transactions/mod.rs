@@ -127,23 +127,19 @@ impl Transactions {
     ) -> Answer<State> {
         check_reads(&reads)?;
         replica.read_barrier(timeout).await?;
-        let (applied, state) = match request {
+        let state = match request {
             Some(request) => {
                 let caller = self.expiry.caller_of(place, &reads, request);
                 self.expiry.state_to_read(place, request, caller, timeout).await?
             }
             None => replica.whole_state_at()?,
         };
-        state.recent().watch(applied, request.is_some_and(|it| it.request.query().is_some()));
-
-        let reads = ReadSet::new(reads);
-        if writer_of(&state, &reads).is_some()
-            || !state.recent().is_unchanged(&reads, since, applied)
-        {
+        let has_filters = request.is_some_and(|it| it.request.query().is_some());
+        if !watch_reads(&state, Seen { since, reads }, has_filters) {
             self.count_conflict();
             return Err(Error::changed_meanwhile().into());
         }
-        Ok((applied, state))
+        Ok(state)
     }
 
     async fn finish(
@@ -194,6 +190,14 @@ impl Transactions {
         let (since, _) = self.pinned.pin((handle, shard), kept, limit, now)?;
         Ok(TransactionResponse::Read { since, response: None })
     }
+}
+
+/// Keeps the changes after `state` for a transaction that reads it. Returns whether what the
+/// transaction has read before is unchanged in it.
+fn watch_reads((applied, state): &State, Seen { since, reads }: Seen, has_filters: bool) -> bool {
+    state.recent().watch(*applied, has_filters);
+    let reads = ReadSet::new(reads);
+    writer_of(state, &reads).is_none() && state.recent().is_unchanged(&reads, since, *applied)
 }
 
 /// The idempotency key of a transaction, scoped to its user.

@@ -3,19 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::name_of;
 use super::queue::Wanted;
 use super::vote::{self, Sender, step};
+use super::{check_reads, name_of, watch_reads};
 use crate::protocol::{
     Envelope, ReadFrom, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
     TransactionRequest, TransactionResponse,
 };
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Known, Response, Shard, TransactionStep};
-use crate::types::{Error, ShardId};
+use crate::transport::{Found, SmallRead};
+use crate::types::{Error, LogIndex, PlantedBug, ShardId, is_planted};
 use crate::worker::Core;
+use crate::worker::fast_path::run_fast;
 use crate::worker::intent_wait::{State, reads_of};
-use crate::worker::service::Answer;
+use crate::worker::service::{Answer, FIRST_BYTES, first_documents};
 
 impl Core {
     /// Answers a request of a transaction or a snapshot.
@@ -116,6 +118,27 @@ impl Core {
             }
         };
         self.read_in(place, state, read, timeout).await
+    }
+
+    /// See [`Handler::read_at_once`](crate::transport::Handler::read_at_once).
+    pub(in crate::worker) fn read_at_once(
+        &self,
+        SmallRead { shard, database, ids, seen }: SmallRead<'_>,
+    ) -> Option<(LogIndex, Vec<Found>)> {
+        let replica = self.replicas.get(shard)?;
+        if replica.reads_need_quorum() || replica.has_deadlines() {
+            return None;
+        }
+        check_reads(&seen.reads).ok()?;
+        let state = replica.whole_state_at().ok()?;
+        let is_unchanged =
+            watch_reads(&state, seen, false) || is_planted(PlantedBug::ReadAtOnceUnchecked);
+        if !is_unchanged || !state.1.is_settled(database, None) {
+            return None;
+        }
+        let view = state.1.database(database).ok()?;
+        let found = run_fast(&replica, || first_documents(&view, ids, FIRST_BYTES))?;
+        Some((state.0, found.ok()?))
     }
 
     /// Answers a read from one state.

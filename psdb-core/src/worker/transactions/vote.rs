@@ -21,6 +21,7 @@ use crate::types::{
 use crate::worker::commits::check_restored;
 use crate::worker::feed;
 use crate::worker::service::Answer;
+use crate::worker::small_writes::SMALL_BYTES;
 
 /// The largest note of a receipt.
 const NOTE_BYTES: usize = 8 << 20;
@@ -97,9 +98,34 @@ impl Transactions {
         let Some(applied) = replica.propose_together(commands, timeout).await?.pop() else {
             return Ok(self.unlogged_no((shard, replica), holder, Error::changed_meanwhile()));
         };
-        let Applied { index, response, .. } = applied?;
-        let (refusal, order) = vote_in(response)?;
+        let voted = self.voted(applied?, is_alone)?;
         self.wait_queues.release(shard, holder);
+        Ok(voted)
+    }
+
+    /// Votes on the only part of a transaction on this thread (`small_writes`); `None` if that
+    /// needs [`Transactions::vote`].
+    pub(in crate::worker) fn vote_at_once(
+        &self,
+        replica: &Group<Shard>,
+        part: &TransactionPart,
+    ) -> Option<Result<TransactionResponse>> {
+        if !part.others.is_empty() || part.receipt.is_some() || part.size_bytes() > SMALL_BYTES {
+            return None;
+        }
+        check_part(part).ok()?;
+        let make = |_| match tested(replica, part.clone()) {
+            TransactionStep::Refuse(_) => None,
+            vote => Some(step(vote)),
+        };
+        let applied = replica.propose_at_once(make, false)?;
+        applied.map(|applied| self.voted(applied, true).ok()).transpose()
+    }
+
+    /// Counts a vote that was applied, and returns its response.
+    fn voted(&self, applied: Applied<Response>, is_alone: bool) -> Answer<TransactionResponse> {
+        let Applied { index, response, .. } = applied;
+        let (refusal, order) = vote_in(response)?;
         match &refusal {
             None if is_alone => self.committed.fetch_add(1, Ordering::Relaxed),
             Some(Error::TransactionConflict { .. }) => self.count_conflict(),
@@ -129,16 +155,12 @@ impl Transactions {
         holder: u64,
         part: &TransactionPart,
     ) -> Result<()> {
-        check_reads(&part.seen.reads)?;
-        part.commits().flat_map(|commit| &commit.mutations).try_for_each(check_restored)?;
+        check_part(part)?;
         // Only the other shards can end an intent, so they must exist.
         if part.others.len() >= map.shards.len().max(1)
             || part.others.iter().any(|(other, _)| !map.shards.contains_key(other))
-            || part.receipt.as_ref().is_some_and(|receipt| receipt.note.len() > NOTE_BYTES)
-            || part.commits().any(|commit| commit.conditions.len() + commit.mutations.len() > 2)
-            || part.commits().count() > Limits::TRANSACTION_DOCUMENTS * (1 + Limits::INDEXES)
         {
-            return Err(Error::InvalidRequest { reason: "this is no valid transaction".into() });
+            return Err(invalid());
         }
         if part.commits().any(Commit::grows) {
             replica.check_room()?;
@@ -166,6 +188,23 @@ impl Transactions {
         }
         Ok(())
     }
+}
+
+/// Checks what refuses a part on any shard.
+fn check_part(part: &TransactionPart) -> Result<()> {
+    check_reads(&part.seen.reads)?;
+    part.commits().flat_map(|commit| &commit.mutations).try_for_each(check_restored)?;
+    if part.receipt.as_ref().is_some_and(|receipt| receipt.note.len() > NOTE_BYTES)
+        || part.commits().any(|commit| commit.conditions.len() + commit.mutations.len() > 2)
+        || part.commits().count() > Limits::TRANSACTION_DOCUMENTS * (1 + Limits::INDEXES)
+    {
+        return Err(invalid());
+    }
+    Ok(())
+}
+
+fn invalid() -> Error {
+    Error::InvalidRequest { reason: "this is no valid transaction".into() }
 }
 
 /// The step for a part, after the test of its reads against the entries that are applied.

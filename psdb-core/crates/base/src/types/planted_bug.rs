@@ -104,11 +104,15 @@ pub enum PlantedBug {
     LongerLogIgnored,
     /// The only member of a group applies an entry before it is durable.
     AppliedBeforeSync,
+    /// A transaction of an embedded database reads although its earlier reads have changed.
+    ReadAtOnceUnchecked,
+    /// An embedded database applies a write, and then lets its client send it as a message.
+    DeclinedWriteApplied,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 47] = [
+    pub const ALL: [PlantedBug; 49] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -134,6 +138,8 @@ impl PlantedBug {
         PlantedBug::DamagedLogStops,
         PlantedBug::ReadShardsNotPrepared,
         PlantedBug::AppliedBeforeSync,
+        PlantedBug::ReadAtOnceUnchecked,
+        PlantedBug::DeclinedWriteApplied,
         PlantedBug::ReadsDoNotWait,
         PlantedBug::LookupsDoNotWait,
         PlantedBug::LockIgnored,
@@ -186,6 +192,8 @@ impl PlantedBug {
             PlantedBug::DamagedLogStops => "damaged-log-stops",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
             PlantedBug::AppliedBeforeSync => "applied-before-sync",
+            PlantedBug::ReadAtOnceUnchecked => "read-at-once-unchecked",
+            PlantedBug::DeclinedWriteApplied => "declined-write-applied",
             PlantedBug::ReadsDoNotWait => "reads-do-not-wait",
             PlantedBug::LookupsDoNotWait => "lookups-do-not-wait",
             PlantedBug::LockIgnored => "lock-ignored",

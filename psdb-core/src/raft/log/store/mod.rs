@@ -269,6 +269,22 @@ impl LogStore {
         }
     }
 
+    /// Makes an entry durable on this thread, if that takes little time. All earlier entries must
+    /// be durable. After `None` nothing was appended.
+    pub(crate) fn append_at_once(&self, entry: &Entry) -> Option<Result<(), EngineError>> {
+        if let Err(error) = self.wal.write_at_once(vec![self.record_of(entry)])? {
+            return Some(Err(write_failed(&error)));
+        }
+        // Its caller applies it, so the tail need not have it.
+        let mut log = self.log.lock();
+        if !log.tail.is_empty() {
+            log.set_tail(BTreeMap::new());
+        }
+        (log.last, log.truncated) = (Some(entry.log_id), None);
+        log.durable_below = entry.log_id.index + 1;
+        Some(Ok(()))
+    }
+
     /// Sets the commit index in memory only. That is enough for an only member, whose whole log is
     /// committed.
     pub(crate) fn note_committed(&self, committed: Option<LogId>) {
@@ -322,10 +338,8 @@ impl LogStore {
         {
             let mut log = self.log.lock();
             for entry in entries {
-                let index = entry.log_id.index;
-                let payload = frame::encode_sized(frame::VERSION, &entry, entry.size_bytes());
-                records.push(Record::Append { stream: self.stream, index, payload });
-                next = index + 1;
+                records.push(self.record_of(&entry));
+                next = entry.log_id.index + 1;
                 log.push(entry);
             }
         }
@@ -340,6 +354,11 @@ impl LogStore {
             }
             done(result);
         });
+    }
+
+    fn record_of(&self, entry: &Entry) -> Record {
+        let payload = frame::encode_sized(frame::VERSION, entry, entry.size_bytes());
+        Record::Append { stream: self.stream, index: entry.log_id.index, payload }
     }
 
     fn slot(&self, slot: u8, payload: Bytes) -> Vec<Record> {

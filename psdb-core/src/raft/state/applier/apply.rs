@@ -2,16 +2,21 @@
 
 use std::sync::atomic::Ordering;
 
+use tokio::sync::MutexGuard;
+
 use super::{Applier, CHANGES_WITHOUT_READS, LOCK_ATTEMPT_TIMEOUT, Shared, index_of};
 use crate::env::lending::is_thread_lent;
-use crate::raft::engine::{Entry, EntrySize as _, LogId};
+use crate::raft::engine::{Answers, EngineError, Entry, EntrySize as _, LogId};
 use crate::raft::state::give_back;
+use crate::raft::state::integrity::Grade;
 use crate::raft::state::replica::{ApplyRound, ReplicaState};
 use crate::raft::state::state_machine::StateError;
 use crate::storage::{DiskRoom, StorageError, Store};
 
 /// The largest entry that may read its pages on the thread of its caller.
 const LENT_ENTRY_BYTES: usize = 2 << 10;
+/// More pages than an entry changes.
+const ANY_PAGES: u64 = u32::MAX as u64;
 
 /// What a replica needs after entries were applied.
 struct DueWork {
@@ -29,7 +34,41 @@ impl DueWork {
     }
 }
 
+/// The right to apply one entry on this thread.
+pub(crate) struct ApplyTurn<'a> {
+    applier: &'a Applier,
+    passed: MutexGuard<'a, Option<LogId>>,
+}
+
+impl ApplyTurn<'_> {
+    #[expect(clippy::result_large_err, reason = "the errors are those of the Raft library")]
+    pub(crate) fn apply(mut self, entry: Entry) -> Result<Answers, EngineError> {
+        let Applier(shared) = self.applier;
+        *self.passed = Some(entry.log_id);
+        let entries = vec![entry];
+        shared.log_clock.set(&entries, shared.place.env.instant());
+
+        let mut round = ApplyRound::new(entries);
+        let mut applied = shared.apply_in_memory(&mut round, ANY_PAGES);
+        if applied.is_ok() && round.next().is_some() {
+            // A checkpoint is being begun, for example.
+            applied = shared.apply(&mut round, ANY_PAGES);
+        }
+        let answers = applied.map(|()| round.into_answers());
+        Ok(self.applier.answers_of(answers, 1)?.pop().unwrap_or_default())
+    }
+}
+
 impl Applier {
+    /// Returns a turn if `entry` is probably applied without a wait. The disk must have plenty of
+    /// space, since the entry will not wait for checkpoints.
+    pub(crate) fn turn_for(&self, entry: &Entry) -> Option<ApplyTurn<'_>> {
+        let passed = self.0.passed.try_lock().ok()?;
+        let is_brief = self.0.is_likely_in_memory() || self.0.reads_few_pages(entry);
+        let is_whole = self.0.integrity.grade() == Grade::Whole;
+        (is_brief && is_whole).then_some(ApplyTurn { applier: self, passed })
+    }
+
     /// Applies entries, and pauses between them for the checkpoints that a nearly full disk needs.
     pub(super) async fn apply_paced(
         &self,
@@ -40,7 +79,8 @@ impl Applier {
             self.0.limit_log(&entries, room);
         }
 
-        let mut is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
+        let mut is_brief = self.0.is_likely_in_memory()
+            || is_thread_lent() && matches!(&entries[..], [entry] if self.0.reads_few_pages(entry));
         let mut round = ApplyRound::new(entries);
         while let Some(next) = round.next() {
             if give_back::is_due(room, self.page_use()) {
@@ -91,13 +131,11 @@ impl Shared {
             && !self.needs_disk(unwritten)
     }
 
-    /// Returns whether a caller that has lent its thread applies `entries` there: they are small,
-    /// so they read few pages, and none has to be written first.
-    fn suits_lender(&self, entries: &[Entry]) -> bool {
+    /// Returns whether `entry` may be applied on the thread of its caller: it is small, so it reads
+    /// few pages, and none has to be written first.
+    fn reads_few_pages(&self, entry: &Entry) -> bool {
         let unwritten = self.numbers.unwritten_pages.load(Ordering::Relaxed);
-        is_thread_lent()
-            && matches!(entries, [entry] if entry.size_bytes() <= LENT_ENTRY_BYTES)
-            && self.place.cache.surplus(unwritten) == 0
+        entry.size_bytes() <= LENT_ENTRY_BYTES && self.place.cache.surplus(unwritten) == 0
     }
 
     /// Returns whether a change may have to read pages, or has to write some ahead.

@@ -1,5 +1,7 @@
 //! The applier as the state machine and snapshot builder of the Raft library.
 
+#![expect(clippy::result_large_err, reason = "the errors are those of the Raft library")]
+
 use openraft::storage::RaftStateMachine;
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageIOError};
 
@@ -9,7 +11,28 @@ use crate::raft::engine::{
     Answers, Engine, EngineError, Entry, LogId, Membership, Snapshot, SnapshotMeta, cause,
 };
 use crate::raft::state::integrity::Grade;
-use crate::raft::state::replica::ReplicaState;
+use crate::raft::state::replica::{ApplyRound, ReplicaState};
+use crate::raft::state::state_machine::StateError;
+
+/// The proposer takes an entry without answers for one with an unknown outcome.
+fn unanswered(entries: usize) -> Vec<Answers> {
+    std::iter::repeat_with(Answers::default).take(entries).collect()
+}
+
+impl Applier {
+    /// What the engine gets for `count` entries. An error halts or stops the replica.
+    pub(super) fn answers_of(
+        &self,
+        applied: Result<Vec<Answers>, (LogId, StateError)>,
+        count: usize,
+    ) -> Result<Vec<Answers>, EngineError> {
+        match applied {
+            Ok(answers) => Ok(answers),
+            Err((_, error)) if self.note_error(&error) => Ok(unanswered(count)),
+            Err((log_id, error)) => Err(StorageIOError::apply(log_id, cause(&error)).into()),
+        }
+    }
+}
 
 impl RaftStateMachine<Engine> for Applier {
     type SnapshotBuilder = Applier;
@@ -28,18 +51,11 @@ impl RaftStateMachine<Engine> for Applier {
         let mut passed = self.0.passed.lock().await;
         *passed = entries.last().map(|entry| entry.log_id).or(*passed);
         self.0.log_clock.set(&entries, self.0.place.env.instant());
-        // The proposer takes an entry without answers for one with an unknown outcome.
         let count = entries.len();
-        let unanswered = || vec![Answers::default(); count];
         if self.0.integrity.grade() == Grade::Halted {
-            return Ok(unanswered());
+            return Ok(unanswered(count));
         }
-
-        match self.apply_paced(entries).await {
-            Ok(round) => Ok(round.into_answers()),
-            Err((_, error)) if self.note_error(&error) => Ok(unanswered()),
-            Err((log_id, error)) => Err(StorageIOError::apply(log_id, cause(&error)).into()),
-        }
+        self.answers_of(self.apply_paced(entries).await.map(ApplyRound::into_answers), count)
     }
 
     async fn get_snapshot_builder(&mut self) -> Applier {
