@@ -17,7 +17,7 @@ use crate::feed::feed_workload;
 use crate::health::health_workload;
 use crate::losses::loss_workload;
 use crate::mixed_workload;
-use crate::transactions::transaction_workload;
+use crate::transactions::{embedded_workload, transaction_workload};
 
 /// Reads the results of an earlier run: `SEED ok|failed CLASS=TIMES,...` on each line.
 fn finished(text: &str) -> BTreeMap<u64, SeedRun> {
@@ -79,6 +79,7 @@ async fn workload(world: World) {
     match std::env::var("PSDB_WORKLOAD").as_deref() {
         Ok("mixed") | Err(_) => Box::pin(mixed_workload(world)).await,
         Ok("transactions") => Box::pin(transaction_workload(world)).await,
+        Ok("embedded") => Box::pin(embedded_workload(world)).await,
         Ok("feed") => Box::pin(feed_workload(world)).await,
         Ok("health") => Box::pin(health_workload(world)).await,
         Ok("losses") => Box::pin(loss_workload(world)).await,

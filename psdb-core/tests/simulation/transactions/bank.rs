@@ -8,7 +8,7 @@ use psdb_core::Client;
 use psdb_core::env::SimDisk;
 use psdb_core::testing::bank_workload::Bank;
 
-use super::stage::{SHARDS, Stage, embedded};
+use super::stage::{Stage, embedded};
 use crate::assert_no_mistake;
 
 const DATABASE: &str = "bank";
@@ -16,7 +16,8 @@ const DIRECTORY: &str = "/backup";
 
 pub(super) async fn run(stage: &Stage) {
     let world = &stage.setting.world;
-    let database = stage.client().create_database(DATABASE).shards(SHARDS).await.expect("creates");
+    let database =
+        stage.client().create_database(DATABASE).shards(stage.shards).await.expect("creates");
     let bank = Bank::create(world, &database, 0, 4 + stage.below(5)).await.expect("inserts");
 
     let work = async |_, client: Client| {

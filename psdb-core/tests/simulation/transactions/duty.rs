@@ -4,7 +4,7 @@
 use psdb_core::{Client, Database, Document, DocumentId, Result, Transaction, Value};
 use serde_json::json;
 
-use super::stage::{CLIENTS, SHARDS, Stage};
+use super::stage::{CLIENTS, Stage};
 
 const DATABASE: &str = "doctors";
 const ON_DUTY: &str = "lambda d: d['on_duty'] == True";
@@ -21,7 +21,7 @@ enum Counting {
 
 pub(super) async fn run(stage: &Stage) {
     let counting = [Counting::Ids, Counting::Find, Counting::Count][stage.below(3) as usize];
-    let create = stage.client().create_database(DATABASE).shards(SHARDS);
+    let create = stage.client().create_database(DATABASE).shards(stage.shards);
     let create = if stage.one_in(3) { create } else { create.index("on_duty") };
     let database = create.await.expect("creates");
     database.insert_all(vec![json!({"on_duty": false}); RETIRED as usize]).await.expect("inserts");

@@ -13,7 +13,7 @@ use psdb_core::world::FaultClass;
 use psdb_core::{Client, DocumentId, Error, Result, Timestamp, Transaction, lambda};
 use serde_json::json;
 
-use super::stage::{SHARDS, Stage, WORKERS};
+use super::stage::{Stage, WORKERS};
 use crate::{all_documents, eventually};
 
 const DATABASE: &str = "tickets";
@@ -35,7 +35,8 @@ struct Tickets<'a> {
 }
 
 pub(super) async fn run(stage: &Stage) {
-    let database = stage.client().create_database(DATABASE).shards(SHARDS).await.expect("creates");
+    let database =
+        stage.client().create_database(DATABASE).shards(stage.shards).await.expect("creates");
     // Texts mean the same times in each unit.
     let unit = if stage.one_in(2) { TimeUnit::Seconds } else { TimeUnit::Milliseconds };
     database.set_expiry_in(Expiry::at("expires"), unit).await.expect("sets it");

@@ -7,7 +7,7 @@ use futures_util::future::{join, join_all};
 use psdb_core::{DocumentId, Transaction};
 use serde_json::json;
 
-use super::stage::{CLIENTS, SHARDS, Stage};
+use super::stage::{CLIENTS, Stage};
 use crate::{all_documents, number};
 
 const DATABASE: &str = "hot";
@@ -15,7 +15,7 @@ const COUNT_UP: &str = "lambda d: {'n': d['n'] + 1}";
 
 pub(super) async fn run(stage: &Stage) {
     let client = stage.client();
-    let database = client.create_database(DATABASE).shards(SHARDS).await.expect("creates");
+    let database = client.create_database(DATABASE).shards(stage.shards).await.expect("creates");
     let counters = database.insert_all(vec![json!({"n": 0}); 3]).await.expect("inserts");
     let ids: Vec<DocumentId> = counters.into_iter().map(|counter| counter.id).collect();
 

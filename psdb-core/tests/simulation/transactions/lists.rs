@@ -14,7 +14,7 @@ use psdb_core::{Client, Database, Document, DocumentId, Error, Result, lambda};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::stage::{SHARDS, Stage, end_of};
+use super::stage::{Stage, end_of};
 use crate::assert_no_mistake;
 
 const DATABASE: &str = "lists";
@@ -53,7 +53,7 @@ struct Lists<'a> {
 }
 
 pub(super) async fn run(stage: &Stage) {
-    let create = stage.client().create_database(DATABASE).shards(SHARDS);
+    let create = stage.client().create_database(DATABASE).shards(stage.shards);
     let create = if stage.one_in(2) { create.index("colour") } else { create };
     let database = create.await.expect("creates");
     let lists = Lists { stage, count: 3 + stage.below(6), history: RefCell::default() };

@@ -30,10 +30,22 @@ use psdb_core::{World, simulate};
 
 use stage::Stage;
 
+/// The sum of the weights of the workloads.
+const WORKLOADS: u64 = 14;
+
 /// One seed: one workload, and faults.
 pub(crate) async fn transaction_workload(world: World) {
-    let workload = world.random_below(14);
-    let stage = Stage::start(world).await;
+    let workload = world.random_below(WORKLOADS);
+    run(Stage::start(world).await, workload).await;
+}
+
+/// As [`transaction_workload`], always in an embedded database.
+pub(crate) async fn embedded_workload(world: World) {
+    let workload = world.random_below(WORKLOADS);
+    run(Stage::start_embedded(world).await, workload).await;
+}
+
+async fn run(stage: Stage, workload: u64) {
     match workload {
         0..5 => Box::pin(lists::run(&stage)).await,
         5..7 => Box::pin(bank::run(&stage)).await,
@@ -54,6 +66,11 @@ pub(crate) async fn transaction_workload(world: World) {
 #[test]
 fn transactions_hold_under_random_faults() {
     simulate(1..=12, transaction_workload);
+}
+
+#[test]
+fn embedded_transactions_hold_under_random_faults() {
+    simulate(1..=12, embedded_workload);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use psdb_core::{Client, DocumentId, Error, Outcome, Result, Transaction, lambda}
 use serde::Deserialize;
 use serde_json::json;
 
-use super::stage::{SHARDS, Stage};
+use super::stage::Stage;
 use crate::all_documents;
 
 const DATABASE: &str = "books";
@@ -38,7 +38,8 @@ struct Names<'a> {
 }
 
 pub(super) async fn run(stage: &Stage) {
-    let database = stage.client().create_database(DATABASE).shards(SHARDS).await.expect("creates");
+    let database =
+        stage.client().create_database(DATABASE).shards(stage.shards).await.expect("creates");
     let books = (0..BOOKS).map(|number| json!({"_id": number.to_string(), "names": []}));
     database.insert_all(books).await.expect("inserts");
     let names = Names { stage, newest: Cell::default(), answers: RefCell::default() };

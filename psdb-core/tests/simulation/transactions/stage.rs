@@ -35,6 +35,8 @@ pub(crate) const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 pub(crate) struct Stage {
     pub(crate) setting: Setting,
     pub(crate) is_embedded: bool,
+    /// How many shards a database gets. With one, an embedded transaction needs no message.
+    pub(crate) shards: u32,
     /// The disk of the embedded database.
     disk: SimDisk,
     interrupts_clients: bool,
@@ -72,6 +74,15 @@ impl Stage {
     /// A stage whose clients work for this time.
     pub(crate) async fn start_for(world: World, work: Duration) -> Stage {
         let is_embedded = world.random_below(10) == 0;
+        Stage::start_as(world, work, is_embedded).await
+    }
+
+    pub(crate) async fn start_embedded(world: World) -> Stage {
+        Stage::start_as(world, WORK, true).await
+    }
+
+    async fn start_as(world: World, work: Duration, is_embedded: bool) -> Stage {
+        let shards = if is_embedded && world.random_below(2) == 0 { 1 } else { SHARDS };
         let disk = SimDisk::new();
         let cluster = if is_embedded {
             embedded(&world, &disk).await
@@ -89,6 +100,7 @@ impl Stage {
         Stage {
             setting: Setting { world, cluster, end },
             is_embedded,
+            shards,
             disk,
             interrupts_clients,
             classes: RefCell::new(FaultClass::ALL.to_vec()),

@@ -11,7 +11,7 @@ use psdb_core::{
 };
 use serde_json::json;
 
-use super::stage::{SHARDS, Stage};
+use super::stage::Stage;
 use crate::assert_no_mistake;
 
 const DATABASE: &str = "users";
@@ -29,7 +29,7 @@ struct Users<'a> {
 
 pub(super) async fn run(stage: &Stage) {
     let is_ready = stage.one_in(2);
-    let create = stage.client().create_database(DATABASE).shards(SHARDS);
+    let create = stage.client().create_database(DATABASE).shards(stage.shards);
     let database = if is_ready { create.unique(INDEX) } else { create }.await.expect("creates");
     let users = Users { stage, is_ready: Cell::new(is_ready), refused: Cell::default() };
     let has_feed = stage.one_in(3);
