@@ -206,7 +206,8 @@ def change(
         patch, parameters = None, {**(parameters or {}), **values}
     elif kind != "delete":
         patch = (document if kind == "replace" else fields_to_set)(patch, model)
-    paths = [stored_path(model, path) for path in several(unset)]
+    has_paths = type(unset) is not tuple or unset
+    paths = [stored_path(model, path) for path in several(unset)] if has_paths else ()
     if isinstance(if_created_at, datetime):
         if_created_at = own_time_text(if_created_at)
     conditions = (upsert, if_version, if_created_at)

@@ -65,7 +65,7 @@ class Translation:
     ) -> tuple[Text, tuple[object, ...]]:
         """Returns the text for the outside values that `function` sees now, and these values."""
         checks = _LASTING_CHECKS if lasting else _CHECKS
-        values = self._collect(function, checks, (None,))
+        values: Any = self._collect(function, checks, (None,)) if self.split.outside else ()
         if self._callees:
             values = tuple(self._with_helpers([*values], 0, checks, 0))
 
