@@ -42,6 +42,8 @@ mod server;
 mod socket;
 #[cfg(unix)]
 mod spin;
+#[cfg(unix)]
+mod spinner;
 
 use std::fmt;
 use std::path::Path;

@@ -5,18 +5,16 @@
 //! 2. The requests of a connection stop when it ends, and all stop when the server is dropped.
 //! 3. Polls of feeds have separate bounds, so no other request waits for them.
 //!
-//! After an answer that needed no waiting, the task of a connection spins for the next request,
-//! unless it has to share the owner with other connections.
+//! **See also:** `spinner`, by which a connection waits for its next request.
 
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use prost::Message as _;
-use psdb_core::env::{Instant, sleep, timeout};
+use psdb_core::env::{sleep, timeout};
 use psdb_core::transport::{Message, Service, Transport};
 use psdb_core::{Address, GroupId};
 use tokio::net::{UnixListener, UnixStream};
@@ -26,7 +24,7 @@ use tokio::task::JoinSet;
 use super::directory::may_join;
 use super::frame::{self, Greeting, ReplyFrame};
 use super::socket::{self, FrameReader, FrameWriter};
-use super::spin::Spin;
+use super::spinner::Spinner;
 use crate::proto::internal::{self as proto, reply};
 use crate::transport::{PROTOCOL, VERSION, is_feed_poll};
 
@@ -38,12 +36,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const BUDGET_BYTES: usize = 128 << 20;
 /// As how many bytes a small request counts.
 const MIN_REQUEST_BYTES: usize = 8 << 10;
-/// A connection has the owner to itself after this many requests in a row.
-const ALONE_REQUESTS: u64 = 64;
-/// How long a connection spins for its next request.
-const REQUEST_SPIN: Duration = Duration::from_micros(60);
-/// After this time, a connection that spins lets the other tasks of its thread run.
-const LONGEST_TURN: Duration = Duration::from_micros(300);
 
 /// The way to the cluster, once that is open.
 pub(super) type ServedCluster = watch::Receiver<Option<Arc<dyn Transport>>>;
@@ -54,54 +46,14 @@ struct Unsent {
     _shares: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
-/// Decides when a connection spins for its next request.
-#[derive(Default)]
-struct Spinner {
-    /// The number of requests of all connections.
-    requests: Arc<AtomicU64>,
-    /// That number after the last request of this connection.
-    seen: u64,
-    /// How many requests in a row were of this connection.
-    in_a_row: u64,
-    spin: Spin,
-    /// When the task has begun to keep its thread.
-    since: Option<Instant>,
-}
-
-impl Spinner {
-    fn count_request(&mut self) {
-        let before = self.requests.fetch_add(1, Ordering::Relaxed);
-        let follows_own = std::mem::replace(&mut self.seen, before + 1) == before;
-        self.in_a_row = if follows_own { self.in_a_row + 1 } else { 0 };
-    }
-
-    fn is_alone(&self) -> bool {
-        self.in_a_row >= ALONE_REQUESTS
-    }
-
-    async fn spin(&mut self, reader: &mut FrameReader) {
-        if !self.is_alone() || !reader.spin(&mut self.spin, REQUEST_SPIN) {
-            self.since = None;
-            return;
-        }
-        reader.unwatch();
-        let now = Instant::now();
-        if now.elapsed_since(*self.since.get_or_insert(now)) > LONGEST_TURN {
-            self.since = None;
-            tokio::task::yield_now().await;
-        }
-    }
-}
-
 /// Serves the processes of `user` and of root that connect.
 pub(super) async fn serve(listener: UnixListener, user: u32, target: ServedCluster) -> Infallible {
     let mut connections = JoinSet::new();
-    let requests = Arc::<AtomicU64>::default();
+    let spinners = Spinner::default();
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let spinner = Spinner { requests: requests.clone(), ..Spinner::default() };
-                connections.spawn(serve_one(stream, user, target.clone(), spinner));
+                connections.spawn(serve_one(stream, user, target.clone(), spinners.sibling()));
             }
             Err(error) => {
                 tracing::debug!(%error, "a process could not be accepted");
@@ -251,8 +203,8 @@ async fn send(mut unsent: mpsc::UnboundedReceiver<Unsent>, writer: &FrameWriter)
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the replies for a process that does not read are bounded in bytes, that waiting
-    //! feeds leave room for other requests, and that no connection spins beside another.
+    //! Proves that the replies for a process that does not read are bounded in bytes, and that
+    //! waiting feeds leave room for other requests.
 
     use bytes::Bytes;
     use psdb_core::DatabaseId;
@@ -289,20 +241,6 @@ mod tests {
             receive((reader, &writer), Arc::new(cluster), answers, Spinner::default()).await
         });
         (socket::split(far).unwrap().1, unsent)
-    }
-
-    #[test]
-    fn a_connection_is_alone_until_another_has_a_request() {
-        let mut one = Spinner::default();
-        let mut other = Spinner { requests: one.requests.clone(), ..Spinner::default() };
-        let alone_after = |spinner: &mut Spinner, requests| {
-            (0..requests).for_each(|_| spinner.count_request());
-            spinner.is_alone()
-        };
-        assert!(alone_after(&mut one, ALONE_REQUESTS));
-        assert!(!alone_after(&mut other, 1));
-        assert!(!alone_after(&mut one, ALONE_REQUESTS));
-        assert!(alone_after(&mut one, 1));
     }
 
     #[tokio::test]
