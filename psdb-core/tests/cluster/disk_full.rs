@@ -148,3 +148,21 @@ async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
         cluster.close().await.expect("closes");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_explains_why_unused_space_is_not_free() {
+    const LARGE: u64 = 1 << 30;
+    let disk = SimDisk::new();
+    disk.set_capacity(Some(LARGE));
+    let env = Env::simulated(1, disk.clone());
+    let cluster = Cluster::open_with_cache(env, "/d", 256 << 20).await.expect("opens");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    let body = json!({"text": "x".repeat(1 << 20)});
+    notes.insert_all(vec![&body; 12]).await.expect("inserts");
+
+    let used = LARGE - disk.space(Path::new("/")).expect("has a size").free_bytes;
+    disk.set_capacity(Some(used + (4 << 20)));
+    cluster.env().sleep(Duration::from_millis(100)).await;
+    let refusal = notes.insert_one(&json!({})).await.expect_err("no page would fit").to_string();
+    assert!(refusal.contains("recent changes will take the 4194304 unused bytes"), "{refusal}");
+}

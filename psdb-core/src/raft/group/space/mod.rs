@@ -69,8 +69,20 @@ impl Parts {
                     outcome: Outcome::NotApplied,
                 })
             }
-            Err(full) => Err(full.into()),
+            Err(full) => Err(self.with_claims(full.into())),
         }
+    }
+
+    /// The same refusal. If it says that nothing is free although the system shows space, it
+    /// explains that.
+    fn with_claims(&self, mut refusal: Error) -> Error {
+        let unused = self.wal.room().unused_bytes;
+        if let Error::DiskFull { path, free_bytes: 0, reserve_bytes } = &mut refusal
+            && unused > *reserve_bytes
+        {
+            *path = format!("{path} (where recent changes will take the {unused} unused bytes)");
+        }
+        refusal
     }
 
     /// Whether this leader has heard that another member has no disk space.
