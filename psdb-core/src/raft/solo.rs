@@ -298,7 +298,8 @@ impl Consensus for Solo {
 
     fn write_at_once(&self, batch: Batch) -> Option<Result<(LogId, Answers), Fatal>> {
         let (mut next, _applying) = (self.next.try_lock().ok()?, self.applying.try_lock().ok()?);
-        // The task of a checkpoint must not end with another runtime.
+        // Applying can spawn the task of a checkpoint. On a runtime other than the group's, that
+        // task would end with the caller's runtime.
         if self.metrics.borrow().state != ServerState::Leader || task::runtime_id() != self.runtime
         {
             return None;

@@ -228,8 +228,8 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
-    /// Applies a write on this thread, if it is alone and waits only for the disk. After either
-    /// `None` it is not applied, and the caller sends a message.
+    /// Applies a write on this thread, if it is alone and waits only for the disk. If this method
+    /// or its future returns `None`, the write is not applied, and the caller sends a message.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn write_at_once<'a>(&'a self, _write: SmallWrite<'a>) -> Option<WrittenAtOnce<'a>> {
         None

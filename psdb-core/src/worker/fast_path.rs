@@ -2,7 +2,7 @@
 //!
 //! A query gets a small budget there (`query::Brief`). If that is not enough, it starts again on a
 //! blocking thread (`queries`). So does a read that would wait for the disk once the cache is full.
-//! Until then each page is read from disk only once, and a read waits for it.
+//! Until then few pages are read from disk twice, and a read waits for its pages.
 
 use super::Core;
 use super::queries::row;

@@ -2,7 +2,7 @@
 //!
 //! The write is checked and planned by the same functions as a message, and becomes the same
 //! command. But only its usual course is handled here. If it meets a wait queue, a lock, expiry, a
-//! short disk or an error before its entry, the client sends it as a message.
+//! nearly full disk or an error before its entry, the client sends it as a message.
 //!
 //! Invariant: a write that is declined has changed nothing.
 //!

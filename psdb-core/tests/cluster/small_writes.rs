@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const DIR: &str = "/d";
 const DATABASE: &str = "items";
 
-/// On a disk with latency, every write is a message.
+/// On a disk with latency, every write is a message. Small reads still need none.
 async fn open(seed: u64, latency: Duration) -> (Cluster, Database, SimDisk) {
     let disk = SimDisk::with_seed(seed);
     random::seed_thread(seed);

@@ -102,7 +102,7 @@ impl DiskRoom {
 #[derive(Clone, Copy, Debug)]
 struct DiskAnswer {
     at: Instant,
-    /// How many bytes the log had written at that time, and the page files had grown.
+    /// The bytes written to the log until then, plus the growth of the page files.
     written_bytes: u64,
     claimed_bytes: u64,
     room: DiskRoom,

@@ -51,7 +51,7 @@ impl ApplyTurn<'_> {
         let mut round = ApplyRound::new(entries);
         let mut applied = shared.apply_in_memory(&mut round, ANY_PAGES);
         if applied.is_ok() && round.next().is_some() {
-            // A checkpoint is being begun, for example.
+            // The replica was locked, or the entry needs the disk. This thread waits for that.
             applied = shared.apply(&mut round, ANY_PAGES);
         }
         let answers = applied.map(|()| round.into_answers());

@@ -346,10 +346,10 @@ impl Wal {
         recovery::read_only(disk, dir)
     }
 
-    /// Queues `records` and returns at once. They are written together or not at all. A thread that
-    /// is lent (`env::lending`) writes them first, if that takes little time.
+    /// Queues `records`. They are written together or not at all. A lent thread (`env::lending`)
+    /// writes them itself, if that takes little time. Other threads return at once.
     ///
-    /// `done` is called exactly once, on the writer's thread, after the `done` of all earlier
+    /// `done` is called exactly once, on the thread that writes, after the `done` of all earlier
     /// submissions. It must be quick and must not block. If the records are refused, `done` is
     /// called before this method returns. A submission without records is a barrier: its `done` is
     /// called when everything before it is durable.
