@@ -527,7 +527,7 @@ impl ReplicaState {
     /// and again, so fewer checkpoints write each page less often.
     pub(crate) fn is_checkpoint_due(&self) -> bool {
         let most_pages = (CHECKPOINT_BYTES / PAGE_BYTES as u64).max(self.trees.dirty_share());
-        self.command_bytes >= CHECKPOINT_BYTES || self.trees.changed_pages() >= most_pages
+        self.command_bytes >= CHECKPOINT_BYTES || self.trees.distinct_changed_pages() >= most_pages
     }
 
     /// Returns the digests that were kept, and that of the present state.

@@ -93,6 +93,9 @@ impl Store {
         let mut page = self.shared.pager.get(pointer)?;
         let id = self.allocate()?;
         self.free(pointer)?;
+        let is_changed = pointer.generation == self.generation;
+        let is_unwritten = || self.shared.pager.is_dirty_since(pointer.id, None);
+        self.repeated_pages += u64::from(is_changed && is_unwritten());
 
         // Few readers want an old leaf again, and these find it in the file. So its memory serves
         // the new one. `make_mut` copies only a page that the cache or a reader still holds.

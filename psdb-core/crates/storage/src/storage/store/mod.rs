@@ -168,6 +168,8 @@ pub struct Store {
     /// The pages of the lists of the last checkpoint.
     lists: Vec<PageId>,
     changed_pages: u64,
+    /// How many of them are copies of others among them, which a snapshot has made necessary.
+    repeated_pages: u64,
     /// The leaf of the last insert.
     last_leaf: insert::LastLeaf,
 }
@@ -227,6 +229,12 @@ impl Store {
     /// written ahead.
     pub fn changed_pages(&self) -> u64 {
         self.changed_pages
+    }
+
+    /// As [`Store::changed_pages`], but a page counts once however often it was copied.
+    #[doc(hidden)]
+    pub fn distinct_changed_pages(&self) -> u64 {
+        self.changed_pages - self.repeated_pages
     }
 
     /// How many bytes the file will grow when all its pages are written.
@@ -300,7 +308,7 @@ impl Store {
         };
 
         self.generation += 1;
-        self.changed_pages = 0;
+        (self.changed_pages, self.repeated_pages) = (0, 0);
         Ok(checkpoint)
     }
 

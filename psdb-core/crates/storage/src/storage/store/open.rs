@@ -261,6 +261,7 @@ fn load_once(pager: &Pager) -> Result<(FoundCheckpoints, Vec<StorageError>), Sto
         let superblock = match read_superblock(pager, slot) {
             Ok(superblock) => superblock,
             Err(error @ StorageError::Corrupt { .. }) => {
+            repeated_pages: 0,
                 damage.push(error);
                 continue;
             }
