@@ -8,7 +8,7 @@
 //! either engine can start from what the other has written.
 //!
 //! Invariants:
-//! 1. Entries are applied in their order, and each only after it is durable.
+//! 1. Entries are applied in their order, and readers see each only after it is durable.
 //! 2. The whole log is applied before [`start`] returns.
 //! 3. A write that fails, panics or is dropped ends the engine: later entries could not follow it.
 //!
@@ -306,14 +306,15 @@ impl Consensus for Solo {
         }
         let log_id = *next;
         let entry = Entry { log_id, payload: EntryPayload::Normal(batch) };
-        let turn = self.applier.turn_for(&entry)?;
+        let mut turn = self.applier.turn_for(&entry)?;
 
         let unfinished = Unfinished(Some(self));
-        let written = self.log.append_at_once(&entry).map(|durable| {
+        let appended = self.log.append_at_once(&entry, &mut || turn.apply_hidden());
+        let written = appended.map(|durable| {
             next.index += 1;
             durable.map_err(|error| self.end(error.into()))?;
             self.log.note_committed(Some(log_id));
-            let answers = turn.apply(entry).map_err(|error| self.end(error.into()))?;
+            let answers = turn.finish(&entry).map_err(|error| self.end(error.into()))?;
             self.note_applied(log_id);
             Ok((log_id, answers))
         });

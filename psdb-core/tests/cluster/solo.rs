@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
-use psdb_core::{Address, Cluster, Database, DocumentId, Error, Outcome, ShardId, Worker};
+use psdb_core::shard::Shard;
+use psdb_core::{
+    Address, Cluster, Database, Document, DocumentId, Error, Outcome, ShardId, Worker,
+};
 use serde_json::json;
 
 use crate::support::gate::{Gate, GatedDisk};
@@ -129,6 +132,62 @@ fn a_stalled_sync_delays_no_reader_and_no_timeout() {
         assert_eq!(runtime.block_on(count(&counters)), before + writers);
         runtime.block_on(cluster.close()).expect("closes");
     }
+}
+
+/// A lone write is applied before its sync. Reads still show the state before it.
+#[test]
+fn a_write_is_hidden_until_its_sync_has_ended() {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.worker_threads(2).enable_all().build().expect("starts");
+    let gate = Arc::new(Gate::default());
+    let disk = GatedDisk { disk: SimDisk::new(), gate: gate.clone(), behind: "/d/wal" };
+    let (cluster, counters) = runtime.block_on(counter_in(Env::real().with_disk(Arc::new(disk))));
+    let hash = |worker: &Worker| worker.replica(ShardId(0)).map(|it| it.look(Shard::hash).1);
+    let seen = async || {
+        let (client, n) = (cluster.client(), |found: Document| found.version() - 1);
+        let all = [
+            counters.get(&id()).await?,
+            counters.find_one("lambda d: d['n'] >= 0").await?,
+            counters.within(&client.begin()).get(&id()).await?,
+        ];
+        Ok::<_, Error>(all.map(|found| found.map(n)))
+    };
+
+    // A busy machine can make the disk seem slow. Then the write takes the other way.
+    let was_applied_early = |_| {
+        let before = runtime.block_on(warm_up(&counters));
+        let old_hash = runtime.block_on(cluster.ask_workers(hash));
+        gate.shut();
+        std::thread::scope(|threads| {
+            threads.spawn(|| {
+                let write = counters.update_one(&id(), COUNT_UP);
+                runtime.block_on(write.into_future()).expect("updates");
+            });
+            gate.wait_for_operation(|| false);
+            gate.let_one_pass();
+            gate.wait_for_operation(|| false);
+            let during =
+                runtime.block_on(async { (seen().await, cluster.ask_workers(hash).await) });
+            gate.open();
+            assert_eq!(during.0, Ok([Some(before); 3]));
+            during.1 != old_hash
+        })
+    };
+    assert!((0..20).any(was_applied_early));
+    let after = runtime.block_on(count(&counters));
+    assert_eq!(runtime.block_on(seen()), Ok([Some(after); 3]));
+    runtime.block_on(cluster.close()).expect("closes");
+}
+
+/// Each of these writes copies the pages that the one before has changed.
+#[tokio::test(start_paused = true)]
+async fn copies_of_one_page_cause_no_checkpoint() {
+    let (_cluster, counters, disk) = counter(6).await;
+    warm_up(&counters).await;
+    for _ in 0..6_000 {
+        counters.update_one(&id(), COUNT_UP).await.expect("updates");
+    }
+    assert!(!disk.exists(&Path::new(DIR).join("groups/g1.psdb")), "a checkpoint has named it");
 }
 
 #[tokio::test(start_paused = true)]

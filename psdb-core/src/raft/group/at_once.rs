@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! otherwise   caller ─► queue ─► proposer ─► engine ─► writer of the log ─► applier ─► caller
-//! at once     caller: make the command, append, sync, apply
+//! at once     caller: make the command, append, apply and sync
 //! ```
 //! The entry, the writer of the log and the applier are the same both ways. Here each step is taken
 //! only if it would not wait for anything but the disk. Otherwise nothing happens, and the caller

@@ -13,6 +13,7 @@
 //! 1. After an error, no entry is applied and no checkpoint is begun any more: an entry may have
 //!    been applied in part.
 //! 2. The group's time (`RaftState::time`) never goes back, whatever the proposers' clocks do.
+//! 3. After [`ReplicaState::hide_changes`], views show the earlier state and its last entry.
 //!
 //! **See also:** `applier` for locking, for writing pages ahead and for writing checkpoints.
 
@@ -109,9 +110,12 @@ pub(crate) struct ReplicaState {
     digests: Digests,
     /// The present state, if there was a reader since the last change.
     view: Mutex<Option<MachineView>, rank::ReplicaView>,
+    /// The last entry and the state that readers get, while later changes are hidden.
+    shown: Option<(Option<LogId>, MachineView)>,
 }
 
 /// The entries that are still to be applied, in order, and the answers of those that were applied.
+#[derive(Default)]
 pub(crate) struct ApplyRound {
     left: std::vec::IntoIter<Entry>,
     answers: Vec<Answers>,
@@ -263,6 +267,7 @@ impl ReplicaState {
             is_torn: false,
             digests: Digests::new(),
             view: Mutex::new(None),
+            shown: None,
         })
     }
 
@@ -288,7 +293,29 @@ impl ReplicaState {
 
     /// Returns the present state and its log index.
     pub(crate) fn view_at(&self) -> (LogIndex, MachineView) {
-        (LogIndex(self.raft_state.applied.map_or(0, |id| id.index)), self.view())
+        let view = self.shown.as_ref().map_or_else(|| self.view(), |(_, view)| view.clone());
+        (self.shown_index(), view)
+    }
+
+    /// Returns the last entry that readers see.
+    fn last_shown(&self) -> Option<LogId> {
+        self.shown.as_ref().map_or(self.raft_state.applied, |(last, _)| *last)
+    }
+
+    /// Returns the index of the last entry that readers see.
+    pub(crate) fn shown_index(&self) -> LogIndex {
+        LogIndex(self.last_shown().map_or(0, |id| id.index))
+    }
+
+    /// Lets readers have the present state until [`ReplicaState::show_changes`]. Pages that are
+    /// changed meanwhile have to be copied.
+    pub(crate) fn hide_changes(&mut self) {
+        self.shown = Some((self.raft_state.applied, self.view()));
+    }
+
+    /// Lets readers have the newest state again.
+    pub(crate) fn show_changes(&mut self) {
+        self.shown = None;
     }
 
     /// Applies entries in order.
@@ -402,12 +429,12 @@ impl ReplicaState {
             return Ok(None);
         }
         let answer = self.raft_state.answer_to(&self.trees, request, recall)?;
-        Ok(self.raft_state.applied.zip(answer))
+        Ok(self.last_shown().zip(answer))
     }
 
     /// Returns an index up to which everything was applied before `time`.
     pub(crate) fn index_before(&self, time: Timestamp) -> LogIndex {
-        self.raft_state.index_before(time)
+        self.raft_state.index_before(time).min(self.shown_index())
     }
 
     /// Returns the level of the group: by which rules entries are applied.

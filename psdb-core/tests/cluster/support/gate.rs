@@ -151,6 +151,10 @@ impl File for GatedFile {
         self.file.write_at(data, offset)
     }
 
+    fn begin_sync(&self, offset: u64, len: usize) -> bool {
+        self.file.begin_sync(offset, len)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.gate.pass();
         self.file.sync()

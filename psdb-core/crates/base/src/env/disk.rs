@@ -231,6 +231,13 @@ pub trait File: Debug + Send + Sync {
     /// The error of the operating system. Any part of `data` may have been written then.
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
 
+    /// Lets the disk begin to store `len` bytes that were just written at `offset`, without waiting
+    /// for it. Returns whether the caller has time for some work now. Only [`File::sync`] makes
+    /// the bytes durable, and reports an error.
+    fn begin_sync(&self, _offset: u64, _len: usize) -> bool {
+        false
+    }
+
     /// Makes the content and the length durable.
     ///
     /// # Errors
@@ -322,14 +329,14 @@ impl Counters {
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Runs `sync`, and counts it and its time.
-    pub(super) fn time_sync<T>(&self, sync: impl FnOnce() -> T) -> T {
+    /// Runs `sync`, and counts it and its time. Returns its result and that time.
+    pub(super) fn time_sync<T>(&self, sync: impl FnOnce() -> T) -> (T, Duration) {
         self.count_sync();
         let begun = Instant::now();
         let synced = sync();
-        let nanos = Instant::now().elapsed_since(begun).as_nanos() as u64;
-        self.sync_nanos.fetch_add(nanos, Ordering::Relaxed);
-        synced
+        let took = Instant::now().elapsed_since(begun);
+        self.sync_nanos.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
+        (synced, took)
     }
 
     pub(super) fn stats(&self) -> DiskStats {

@@ -26,8 +26,9 @@
 
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use std::{fmt, fs, io};
 
 use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Sharing, Space};
@@ -39,6 +40,8 @@ use super::system::{self, Directory, NamedFile, retry};
 const MAX_HOLDER_BYTES: u64 = 32;
 /// The most digits of the number of a process.
 const PROCESS_DIGITS: usize = 10;
+/// A faster sync has hardly waited for a disk, as in a file system in memory.
+const WAITING_SYNC: Duration = Duration::from_micros(25);
 
 /// Where a path begins that is in no held directory.
 static CURRENT_DIRECTORY: Directory = Directory::current();
@@ -141,7 +144,8 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let at = self.locate(path)?;
         let file = at.directory().open(at.path, mode)?;
-        Ok(Arc::new(RealFile { file, held: at.held, counters: self.counters.clone() }))
+        let (counters, name) = (self.counters.clone(), OnceLock::new());
+        Ok(Arc::new(RealFile { file, held: at.held, counters, has_waited: false.into(), name }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -157,7 +161,7 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let at = self.locate(path)?;
-        self.counters.time_sync(|| at.directory().sync_dir(at.path))
+        self.counters.time_sync(|| at.directory().sync_dir(at.path)).0
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -310,6 +314,11 @@ struct RealFile {
     file: fs::File,
     held: Option<Arc<HeldDirectory>>,
     counters: Arc<Counters>,
+    /// Whether its last sync has waited for the disk.
+    has_waited: AtomicBool,
+    /// The first path that it was asked for, and that path within the held directory. The log asks
+    /// after each sync.
+    name: OnceLock<(PathBuf, Option<PathBuf>)>,
 }
 
 impl File for RealFile {
@@ -328,9 +337,16 @@ impl File for RealFile {
         write_at(&self.file, data, offset)
     }
 
+    fn begin_sync(&self, offset: u64, len: usize) -> bool {
+        before_io();
+        self.has_waited.load(Ordering::Relaxed) && system::begin_sync(&self.file, offset, len)
+    }
+
     fn sync(&self) -> io::Result<()> {
         before_io();
-        self.counters.time_sync(|| system::sync_file(&self.file))?;
+        let (synced, took) = self.counters.time_sync(|| system::sync_file(&self.file));
+        synced?;
+        self.has_waited.store(took >= WAITING_SYNC, Ordering::Relaxed);
         // A check before the sync would miss a removal during it.
         self.held.as_deref().map_or(Ok(()), HeldDirectory::check)
     }
@@ -342,10 +358,13 @@ impl File for RealFile {
 
     fn has_lost_name(&self, path: &Path) -> bool {
         before_io();
-        self.held.as_ref().is_some_and(|held| {
-            let name = path.strip_prefix(&held.path);
-            name.is_ok_and(|name| held.directory.has_lost_open(name, &self.file))
-        })
+        let Some(held) = &self.held else { return false };
+        let name_of = |path: &Path| path.strip_prefix(&held.path).ok().map(Path::to_owned);
+        let has_lost = |name: &PathBuf| held.directory.has_lost_open(name, &self.file);
+        match self.name.get_or_init(|| (path.to_owned(), name_of(path))) {
+            (known, name) if known.as_os_str() == path.as_os_str() => name.iter().any(has_lost),
+            _ => name_of(path).iter().any(has_lost),
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -270,9 +270,13 @@ impl LogStore {
     }
 
     /// Makes an entry durable on this thread, if that takes little time. All earlier entries must
-    /// be durable. After `None` nothing was appended.
-    pub(crate) fn append_at_once(&self, entry: &Entry) -> Option<Result<(), EngineError>> {
-        if let Err(error) = self.wal.write_at_once(vec![self.record_of(entry)])? {
+    /// be durable. After `None` nothing was appended. `meanwhile` is as for [`Wal::write_at_once`].
+    pub(crate) fn append_at_once(
+        &self,
+        entry: &Entry,
+        meanwhile: &mut dyn FnMut(),
+    ) -> Option<Result<(), EngineError>> {
+        if let Err(error) = self.wal.write_at_once(vec![self.record_of(entry)], meanwhile)? {
             return Some(Err(write_failed(&error)));
         }
         // Its caller applies it, so the tail need not have it.

@@ -2,21 +2,16 @@
 
 use std::sync::atomic::Ordering;
 
-use tokio::sync::MutexGuard;
-
 use super::{Applier, CHANGES_WITHOUT_READS, LOCK_ATTEMPT_TIMEOUT, Shared, index_of};
 use crate::env::lending::is_thread_lent;
-use crate::raft::engine::{Answers, EngineError, Entry, EntrySize as _, LogId};
+use crate::raft::engine::{Entry, EntrySize as _, LogId};
 use crate::raft::state::give_back;
-use crate::raft::state::integrity::Grade;
 use crate::raft::state::replica::{ApplyRound, ReplicaState};
 use crate::raft::state::state_machine::StateError;
 use crate::storage::{DiskRoom, StorageError, Store};
 
 /// The largest entry that may read its pages on the thread of its caller.
 const LENT_ENTRY_BYTES: usize = 2 << 10;
-/// More pages than an entry changes.
-const ANY_PAGES: u64 = u32::MAX as u64;
 
 /// What a replica needs after entries were applied.
 struct DueWork {
@@ -34,41 +29,7 @@ impl DueWork {
     }
 }
 
-/// The right to apply one entry on this thread.
-pub(crate) struct ApplyTurn<'a> {
-    applier: &'a Applier,
-    passed: MutexGuard<'a, Option<LogId>>,
-}
-
-impl ApplyTurn<'_> {
-    #[expect(clippy::result_large_err, reason = "the errors are those of the Raft library")]
-    pub(crate) fn apply(mut self, entry: Entry) -> Result<Answers, EngineError> {
-        let Applier(shared) = self.applier;
-        *self.passed = Some(entry.log_id);
-        let entries = vec![entry];
-        shared.log_clock.set(&entries, shared.place.env.instant());
-
-        let mut round = ApplyRound::new(entries);
-        let mut applied = shared.apply_in_memory(&mut round, ANY_PAGES);
-        if applied.is_ok() && round.next().is_some() {
-            // The replica was locked, or the entry needs the disk. This thread waits for that.
-            applied = shared.apply(&mut round, ANY_PAGES);
-        }
-        let answers = applied.map(|()| round.into_answers());
-        Ok(self.applier.answers_of(answers, 1)?.pop().unwrap_or_default())
-    }
-}
-
 impl Applier {
-    /// Returns a turn if `entry` is probably applied without a wait. The disk must have plenty of
-    /// space, since the entry will not wait for checkpoints.
-    pub(crate) fn turn_for(&self, entry: &Entry) -> Option<ApplyTurn<'_>> {
-        let passed = self.0.passed.try_lock().ok()?;
-        let is_brief = self.0.is_likely_in_memory() || self.0.reads_few_pages(entry);
-        let is_whole = self.0.integrity.grade() == Grade::Whole;
-        (is_brief && is_whole).then_some(ApplyTurn { applier: self, passed })
-    }
-
     /// Applies entries, and pauses between them for the checkpoints that a nearly full disk needs.
     pub(super) async fn apply_paced(
         &self,
@@ -90,7 +51,7 @@ impl Applier {
             let pages = give_back::step_pages(room, self.page_use());
             if std::mem::take(&mut is_brief) {
                 // If no entry waits long for the disk, this is faster than another thread.
-                self.0.apply_in_memory(&mut round, pages)?;
+                self.0.apply_in_memory(&mut round, pages, false)?;
             } else {
                 let shared = self.0.clone();
                 let step = move || shared.apply(&mut round, pages).map(|()| round);
@@ -125,7 +86,7 @@ impl Applier {
 
 impl Shared {
     /// Returns whether entries can probably be applied without waiting for the disk.
-    fn is_likely_in_memory(&self) -> bool {
+    pub(super) fn is_likely_in_memory(&self) -> bool {
         let unwritten = self.numbers.unwritten_pages.load(Ordering::Relaxed);
         self.numbers.changes_without_reads.load(Ordering::Relaxed) >= CHANGES_WITHOUT_READS
             && !self.needs_disk(unwritten)
@@ -133,7 +94,7 @@ impl Shared {
 
     /// Returns whether `entry` may be applied on the thread of its caller: it is small, so it reads
     /// few pages, and none has to be written first.
-    fn reads_few_pages(&self, entry: &Entry) -> bool {
+    pub(super) fn reads_few_pages(&self, entry: &Entry) -> bool {
         let unwritten = self.numbers.unwritten_pages.load(Ordering::Relaxed);
         entry.size_bytes() <= LENT_ENTRY_BYTES && self.place.cache.surplus(unwritten) == 0
     }
@@ -153,23 +114,31 @@ impl Shared {
     }
 
     /// Applies entries on an async thread, as long as that does not wait for the disk, and until
-    /// they have changed `pages` pages.
-    fn apply_in_memory(
+    /// they have changed `pages` pages. With `hides`, readers keep the state from before them.
+    pub(super) fn apply_in_memory(
         &self,
         round: &mut ApplyRound,
         pages: u64,
+        hides: bool,
     ) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
         let _file_use = self.begin_file_use().map_err(|error| failed_before(round, error))?;
         let Some(mut replica) = self.replica.try_write_for(LOCK_ATTEMPT_TIMEOUT) else {
             return Ok(());
         };
+        if hides {
+            replica.hide_changes();
+        }
 
         let limit = replica.trees().changed_pages() + pages;
         let must_pause = |trees: &Store| {
             trees.changed_pages() >= limit || self.needs_disk(trees.unwritten_pages())
         };
         let applied = replica.apply_some(round, self.limits, &must_pause);
+        if hides && applied.is_ok() {
+            // The next write needs this view, and has no time to spare.
+            drop(replica.view());
+        }
 
         self.numbers.update(&mut replica);
         let due = DueWork::of(&replica);

@@ -40,6 +40,7 @@
 //! bytes, `give_back` needs some on a nearly full disk, and `group` takes one at the end.
 
 mod apply;
+mod at_once;
 mod checkpoints;
 mod engine;
 mod page_file;
@@ -155,7 +156,7 @@ impl ReplicaNumbers {
         }
 
         // This comes last: a reader that sees the new index finds a state that is at least as new.
-        self.applied.store(index_of(replica.applied()).0, Ordering::Release);
+        self.applied.store(replica.shown_index().0, Ordering::Release);
     }
 
     /// Stores how far the last durable checkpoint reaches.
@@ -294,6 +295,9 @@ impl Applier {
 
     /// Calls `look` with the state machine. Returns its result and the log index of the state.
     /// Waits for the entry that is being applied.
+    ///
+    /// The state may have one write of documents that is not durable yet (`at_once`). So use it
+    /// only for statistics, definitions, and proposals, which follow that write in the log.
     pub(crate) fn look<R>(&self, look: impl FnOnce(&dyn Machine) -> R) -> (LogIndex, R) {
         let free_replica = self.0.replica.try_read();
         let replica = free_replica.unwrap_or_else(|| self.0.wait(|| self.0.replica.read()));

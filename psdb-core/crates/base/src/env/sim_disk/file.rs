@@ -88,6 +88,10 @@ impl File for SimFile {
         )
     }
 
+    fn begin_sync(&self, _offset: u64, _len: usize) -> bool {
+        self.live_state().is_ok_and(|state| state.survives_power_loss)
+    }
+
     fn sync(&self) -> io::Result<()> {
         let mut state = self.live_state()?;
         self.disk.shared.counters.count_sync();

@@ -5,6 +5,7 @@
 //! | a file in a held directory | `openat` and its kin | the same | its path |
 //! | read and write | `pread`, `pwrite` | the same | `ReadFile`, `WriteFile` with an offset |
 //! | read without waiting | `preadv2` with `RWF_NOWAIT` | none | none |
+//! | write without waiting | `posix_fadvise` with `DONTNEED` | none | none |
 //! | sync of a file | `fdatasync` | `F_FULLFSYNC` | `FlushFileBuffers` |
 //! | sync of a directory | `fsync` | `F_FULLFSYNC` | `FlushFileBuffers` |
 //! | lock | `flock` | the same | a handle that lets others only read |

@@ -41,6 +41,24 @@ pub(in crate::env) fn write_at(file: &File, data: &[u8], offset: u64) -> io::Res
     file.write_at(data, offset)
 }
 
+/// The advice to drop bytes from memory starts their write, as `sync_file_range` would, for which
+/// Rust has no safe function. It drops only whole pages, and trying that interrupts all cores. So
+/// it is given only for less than a page.
+#[cfg(target_os = "linux")]
+pub(in crate::env) fn begin_sync(file: &File, offset: u64, len: usize) -> bool {
+    const PAGE_BYTES: usize = 4 << 10;
+
+    let Some(len) = std::num::NonZeroU64::new(len as u64).filter(|_| len < PAGE_BYTES) else {
+        return false;
+    };
+    rustix::fs::fadvise(file, offset, Some(len), rustix::fs::Advice::DontNeed).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(in crate::env) fn begin_sync(_file: &File, _offset: u64, _len: usize) -> bool {
+    false
+}
+
 pub(in crate::env) fn sync_file(file: &File) -> io::Result<()> {
     sync(file, File::sync_data)
 }

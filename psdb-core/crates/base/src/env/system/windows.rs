@@ -156,6 +156,10 @@ pub(in crate::env) fn write_at(file: &File, data: &[u8], offset: u64) -> io::Res
     file.seek_write(data, offset)
 }
 
+pub(in crate::env) fn begin_sync(_file: &File, _offset: u64, _len: usize) -> bool {
+    false
+}
+
 pub(in crate::env) fn sync_file(file: &File) -> io::Result<()> {
     file.sync_data()
 }

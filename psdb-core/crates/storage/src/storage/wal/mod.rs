@@ -369,7 +369,7 @@ impl Wal {
         let shared = &self.handle.shared;
         let (mut records, mut done) = (records, Some(Completion::new(done)));
         if lending::is_thread_lent() {
-            writer::write_here(shared, &mut records, &mut done);
+            writer::write_here(shared, &mut records, &mut done, None);
         }
         if let Some(done) = done {
             shared.queue.push(records, false, done);
@@ -377,9 +377,16 @@ impl Wal {
     }
 
     /// As [`Wal::write`] on this thread, if that takes little time. After `None` nothing is queued.
+    ///
+    /// If the disk stores the records in the background, `meanwhile` is called before they are
+    /// durable. It must not wait for the log.
     #[doc(hidden)]
-    pub fn write_at_once(&self, mut records: Vec<Record>) -> Option<Result<(), StorageError>> {
-        writer::write_here(&self.handle.shared, &mut records, &mut None)
+    pub fn write_at_once(
+        &self,
+        mut records: Vec<Record>,
+        meanwhile: &mut dyn FnMut(),
+    ) -> Option<Result<(), StorageError>> {
+        writer::write_here(&self.handle.shared, &mut records, &mut None, Some(meanwhile))
     }
 
     /// Whether the last submissions were all for this stream. Then probably no other stream would

@@ -35,6 +35,9 @@ const MAGIC: &[u8; 8] = b"PSDB-WAL";
 /// The version of the segments that this build writes, the highest that it reads.
 const VERSION: u32 = 1;
 
+/// Work that is done only if the disk leaves time for it, between a write and its sync.
+pub(super) type Meanwhile<'a> = Option<&'a mut dyn FnMut()>;
+
 /// The fields of a segment's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
@@ -201,8 +204,18 @@ impl Segment {
     }
 
     /// Appends a finished batch and syncs it.
-    pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), StorageError> {
+    pub(super) fn append(
+        &mut self,
+        batch: &[u8],
+        meanwhile: Meanwhile<'_>,
+    ) -> Result<(), StorageError> {
+        let offset = self.len;
         self.put(batch)?;
+        if let Some(work) = meanwhile
+            && self.file.begin_sync(offset, batch.len())
+        {
+            work();
+        }
         self.sync()?;
         self.check_name()
     }

@@ -39,7 +39,7 @@ use super::entry_index::Place;
 use super::preallocation::{self, Preallocator};
 use super::queue::{Completion, Submission, Work};
 use super::record::{Record, encode_checkpoint, encode_repeat, encode_seal, repeat_bytes};
-use super::segment::{Segment, SegmentHeader, file_name};
+use super::segment::{Meanwhile, Segment, SegmentHeader, file_name};
 use super::{DirectoryLock, Shared, WalOptions};
 use crate::env::{Env, File};
 use crate::storage::LOG_TARGET;
@@ -138,6 +138,7 @@ pub(super) fn write_here(
     shared: &Shared,
     records: &mut Vec<Record>,
     done: &mut Option<Completion>,
+    meanwhile: Meanwhile<'_>,
 ) -> Option<Result<(), StorageError>> {
     // Only `Env::blocking` simulates the delay of a disk.
     if !shared.env.disk().latency().is_zero() {
@@ -146,7 +147,7 @@ pub(super) fn write_here(
     let (mut writer, batch) = shared.queue.take_writer(records, done)?;
     let poison_on_drop = PoisonOnDrop(shared);
     let watched = shared.stalls.begin();
-    if let Err(Failure { batch, error }) = writer.commit(batch) {
+    if let Err(Failure { batch, error }) = writer.commit(batch, meanwhile) {
         fail(shared, batch, error.clone());
         return Some(Err(error));
     }
@@ -243,7 +244,7 @@ impl Writer {
                 Work::Batch(batch) => {
                     let is_brief = batch.iter().any(|submission| submission.has_lender)
                         && self.is_brief(batch.iter().map(|submission| submission.bytes).sum());
-                    self.commit(batch)?;
+                    self.commit(batch, None)?;
                     is_brief
                 }
                 Work::Maintain => true,
@@ -295,11 +296,11 @@ impl Writer {
     }
 
     /// Makes a batch durable, and answers its callers.
-    fn commit(&mut self, batch: Vec<Submission>) -> Result<(), Failure> {
+    fn commit(&mut self, batch: Vec<Submission>, meanwhile: Meanwhile<'_>) -> Result<(), Failure> {
         self.room = self.shared.room();
         let records = batch.iter().flat_map(|submission| &submission.records);
         let is_probe = batch.iter().any(|submission| submission.is_probe);
-        let written = self.unseal().and_then(|()| self.write(records.clone(), is_probe));
+        let written = self.unseal().and_then(|()| self.write(records.clone(), is_probe, meanwhile));
         if let Err(error) = written.and_then(|()| self.apply(records)) {
             return Err(Failure { batch, error });
         }
@@ -322,6 +323,7 @@ impl Writer {
         &mut self,
         records: impl Iterator<Item = &'r Record>,
         is_probe: bool,
+        meanwhile: Meanwhile<'_>,
     ) -> Result<(), StorageError> {
         self.buffer.clear(self.options.batch_bytes + HEADER_BYTES);
         for record in records {
@@ -335,7 +337,7 @@ impl Writer {
         if is_empty && self.room.is_nearly_full() {
             return self.segment.check_name();
         }
-        self.append_buffer()?;
+        self.append_buffer(meanwhile)?;
         self.shared.stats.lock().batches += 1;
         Ok(())
     }
@@ -373,7 +375,7 @@ impl Writer {
     }
 
     /// Appends the buffer, to a new segment if the current one is full.
-    fn append_buffer(&mut self) -> Result<(), StorageError> {
+    fn append_buffer(&mut self, meanwhile: Meanwhile<'_>) -> Result<(), StorageError> {
         let full = self.segment.len + self.buffer.len() as u64 > self.capacity(0);
         if full && self.segment.has_batches {
             self.begin_segment()?;
@@ -383,7 +385,7 @@ impl Writer {
         self.batch_at = self.segment.len;
         self.usual_bytes = (3 * self.usual_bytes + bytes.len()) / 4;
         let began = self.env.instant();
-        self.segment.append(bytes)?;
+        self.segment.append(bytes, meanwhile)?;
         let took = self.env.instant().elapsed_since(began);
         self.usual_sync = (3 * self.usual_sync + took.min(STALL)) / 4;
         self.chain = chain;
@@ -471,7 +473,7 @@ impl Writer {
         for (stream, index, payload) in &repeated {
             encode_repeat(*stream, *index, payload, self.buffer.records());
         }
-        self.append_buffer()?;
+        self.append_buffer(None)?;
 
         // From now on readers find them in that batch.
         let mut streams = self.shared.streams.lock();
