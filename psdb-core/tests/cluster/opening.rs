@@ -75,8 +75,7 @@ async fn no_step_waits_for_a_timer() {
     assert_eq!(env.instant().elapsed_since(begun), Duration::ZERO);
 }
 
-/// A closed log has no entries. The next opening reads little for any size, and writes only one
-/// superblock of each page file.
+/// A closed log has no entries. The next opening reads little for any size, and writes nothing.
 #[tokio::test(start_paused = true)]
 async fn opening_does_not_grow_with_the_data() {
     for documents in [1, 3_000] {
@@ -96,7 +95,7 @@ async fn opening_does_not_grow_with_the_data() {
 
         let after = disk.stats();
         let (writes, syncs) = (after.writes - before.writes, after.syncs - before.syncs);
-        assert_eq!((writes, syncs), (2, 2), "{documents} documents");
+        assert_eq!((writes, syncs), (0, 0), "{documents} documents");
     }
 }
 
@@ -177,7 +176,7 @@ async fn a_power_loss_while_opening_or_closing_loses_nothing() {
         assert!((acknowledged..=11).contains(&found), "step {step}: {found} of {acknowledged}");
         notes.insert_one(&json!({"n": 11})).await.expect("it accepts writes again");
         if !was_interrupted {
-            assert!(step > 40 && names(&disk, "wal") == ["00000002.log", "end"], "{step} steps");
+            assert!(step > 35 && names(&disk, "wal") == ["00000002.log", "end"], "{step} steps");
             break;
         }
     }

@@ -90,8 +90,8 @@ async fn an_embedded_database_may_be_stopped_at_every_step_of_its_start() {
         }
     }
 
-    // After a crash an opening has more steps: it repairs the end of the log, and applies it.
-    for (has_crashed, least_refused) in [(false, 4), (true, 6)] {
+    // A clean opening writes nothing. After a crash it repairs the end of the log, and applies it.
+    for (has_crashed, expected) in [(false, 0..=0), (true, 4..=40)] {
         let mut refused = 0;
         for step in 1..=40 {
             if has_crashed {
@@ -106,7 +106,7 @@ async fn an_embedded_database_may_be_stopped_at_every_step_of_its_start() {
             disk.clear_faults();
             check(&disk, &env, &files, &format!("an error at operation {step}")).await;
         }
-        assert!(refused >= least_refused, "{refused} openings met the error");
+        assert!(expected.contains(&refused), "{refused} openings met the error");
     }
 
     for millis in 0..80 {

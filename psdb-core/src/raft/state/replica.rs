@@ -160,7 +160,7 @@ impl ReplicaState {
         }
 
         let path = place.path();
-        let (trees, opened) = Store::open(&**disk, &path, place.cache.clone())?;
+        let (trees, opened) = Store::open_with(&**disk, &path, &place.cache, true)?;
         for damage in &opened.damage {
             tracing::warn!(group = %place.group, %damage, "recovery skipped a damaged checkpoint");
         }

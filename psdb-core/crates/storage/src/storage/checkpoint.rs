@@ -109,7 +109,7 @@ impl Checkpoint {
         self.shared.pager.fill_holes()?;
         self.shared.pager.sync()?;
 
-        self.write_superblock(&superblock)?;
+        self.shared.write_superblock(&superblock)?;
         self.is_written = true;
         self.shared.progress.lock().advance(superblock);
 
@@ -181,10 +181,20 @@ impl Checkpoint {
         let head = next.expect("neither list is ever empty");
         Ok(Chain { head, length: content.len() as u32 })
     }
+}
 
-    fn write_superblock(&self, superblock: &Superblock) -> Result<(), StorageError> {
-        self.pager().write_bytes(&superblock.encode(), superblock::offset(superblock.slot))?;
-        self.pager().sync()
+impl Shared {
+    /// Writes a superblock durably. The newest one is durable before another is written.
+    pub(super) fn write_superblock(&self, superblock: &Superblock) -> Result<(), StorageError> {
+        let unconfirmed = {
+            let mut progress = self.progress.lock();
+            std::mem::take(&mut progress.is_unconfirmed).then(|| progress.newest.clone())
+        };
+        for superblock in unconfirmed.iter().chain([superblock]) {
+            self.pager.write_bytes(&superblock.encode(), superblock::offset(superblock.slot))?;
+            self.pager.sync()?;
+        }
+        Ok(())
     }
 }
 
@@ -220,11 +230,10 @@ impl Mirror {
     ///
     /// As for [`Checkpoint::write`].
     pub fn write(self) -> Result<(), StorageError> {
-        let Shared { pager, progress, .. } = &*self.0;
+        let progress = &self.0.progress;
         let newest = progress.lock().newest.clone();
         let copy = Superblock { slot: 1 - newest.slot, ..newest };
-        pager.write_bytes(&copy.encode(), superblock::offset(copy.slot))?;
-        pager.sync()?;
+        self.0.write_superblock(&copy)?;
         progress.lock().older = Some(copy);
         Ok(())
     }
@@ -239,6 +248,8 @@ pub(super) struct Progress {
     pub(super) older: Option<Superblock>,
     /// Whether a checkpoint has begun and is not finished.
     pub(super) is_writing: bool,
+    /// Whether `newest` was only read from the file, and may not be on the disk (`store::open`).
+    pub(super) is_unconfirmed: bool,
 }
 
 impl Progress {

@@ -7,6 +7,8 @@
 //! - Normally it writes the same superblock again, in its place. After a failed sync the system may
 //!   show bytes that are not on the disk, and another sync does not write them. Only the superblock
 //!   can be in that state, since it is written after everything else is durable.
+//!   If the other one leads to the same state, as after a clean stop, nothing depends on the newer
+//!   one yet. Then it is written only before the other is replaced, so a reader writes nothing.
 //! - If a newer superblock leads to damaged pages, it is replaced by a copy of the good one.
 //!   Otherwise it could be taken for good later, when other content is in the pages that it leads
 //!   to.
@@ -78,18 +80,36 @@ impl Store {
     ///
     /// [`StorageError::Corrupt`] when neither superblock leads to a whole checkpoint,
     /// [`StorageError::NewerFormat`], [`StorageError::Io`].
+    #[expect(clippy::needless_pass_by_value, reason = "a release has this signature")]
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
         cache: PageCache,
     ) -> Result<(Store, Opened), StorageError> {
+        Store::open_with(disk, path, &cache, false)
+    }
+
+    /// As [`Store::open`]. With `notes_name_states`, two checkpoints with the same note are equally
+    /// good for the caller, unless the note is empty.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Store::open`].
+    #[doc(hidden)]
+    pub fn open_with(
+        disk: &dyn Disk,
+        path: &Path,
+        cache: &PageCache,
+        notes_name_states: bool,
+    ) -> Result<(Store, Opened), StorageError> {
+        let open = || Store::open_existing(disk, path, cache.clone(), notes_name_states);
         if !disk.exists(path) {
             create(disk, path).map_err(|error| StorageError::io("create", path, error))?;
-            let (store, opened) = Store::open_existing(disk, path, cache)?;
+            let (store, opened) = open()?;
             return Ok((store, Opened { is_new: true, ..opened }));
         }
 
-        let (store, opened) = Store::open_existing(disk, path, cache.clone())?;
+        let (store, opened) = open()?;
         if opened.generation > EMPTY_GENERATION {
             return Ok((store, opened));
         }
@@ -97,7 +117,7 @@ impl Store {
         // The file has no checkpoint yet, and its name may not be durable: make it again.
         drop(store);
         create(disk, path).map_err(|error| StorageError::io("create", path, error))?;
-        Store::open_existing(disk, path, cache)
+        open()
     }
 
     /// Returns the trees of the file at `path`, as opening would find them. No store may have the
@@ -150,11 +170,12 @@ impl Store {
         Some((if first.generation < second.generation { first.note } else { second.note }, end))
     }
 
-    /// Opens a page file that exists, and writes one superblock; see the module's documentation.
+    /// Opens a page file that exists, and may write one superblock; see the module's documentation.
     fn open_existing(
         disk: &dyn Disk,
         path: &Path,
         cache: PageCache,
+        notes_name_states: bool,
     ) -> Result<(Store, Opened), StorageError> {
         let file = disk.open(path, OpenMode::Write);
         let file = file.map_err(|error| StorageError::io("open", path, error))?;
@@ -173,6 +194,11 @@ impl Store {
         };
 
         let mut older = whole.pop();
+        let note = &newest.superblock.note;
+        let is_unconfirmed = notes_name_states
+            && !note.is_empty()
+            && older.as_ref().is_some_and(|older| older.superblock.note == *note);
+
         // A newer superblock leads to damage: replace it by a copy of the good one.
         if newest_generation > Some(newest.superblock.generation) {
             let good = newest.superblock.clone();
@@ -183,17 +209,16 @@ impl Store {
             older = Some(Loaded { superblock: good, catalog, used, lists: Vec::new() });
         }
 
-        let place = superblock::offset(newest.superblock.slot);
-        pager.write_bytes(&newest.superblock.encode(), place)?;
-        pager.sync()?;
+        let superblock = newest.superblock.clone();
+        let store = Store::assemble(pager, newest, older);
+        if is_unconfirmed {
+            store.shared.progress.lock().is_unconfirmed = true;
+        } else {
+            store.shared.write_superblock(&superblock)?;
+        }
 
-        let opened = Opened {
-            is_new: false,
-            generation: newest.superblock.generation,
-            note: newest.superblock.note.clone(),
-            damage,
-        };
-        Ok((Store::assemble(pager, newest, older), opened))
+        let Superblock { generation, note, .. } = superblock;
+        Ok((store, Opened { is_new: false, generation, note, damage }))
     }
 
     /// Opens a file that need not be durable: one that was just made, or one that will not be
@@ -220,6 +245,7 @@ impl Store {
             newest: superblock,
             older: older.map(|older| older.superblock),
             is_writing: false,
+            is_unconfirmed: false,
         };
 
         let eras = Arc::new(SnapshotTracker::default());
@@ -235,6 +261,7 @@ impl Store {
             owner_writes_ahead: false,
             lists,
             changed_pages: 0,
+            repeated_pages: 0,
             last_leaf: super::insert::LastLeaf::default(),
         }
     }
@@ -261,7 +288,6 @@ fn load_once(pager: &Pager) -> Result<(FoundCheckpoints, Vec<StorageError>), Sto
         let superblock = match read_superblock(pager, slot) {
             Ok(superblock) => superblock,
             Err(error @ StorageError::Corrupt { .. }) => {
-            repeated_pages: 0,
                 damage.push(error);
                 continue;
             }

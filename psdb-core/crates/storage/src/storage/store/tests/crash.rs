@@ -255,6 +255,37 @@ fn what_was_read_after_a_crash_of_the_process_is_durable() {
     }
 }
 
+/// Opening does not write a superblock whose state the other one has too. It may not be on the
+/// disk, so it has to get there before the other one is replaced.
+#[test]
+fn an_unconfirmed_superblock_is_durable_before_the_other_is_replaced() {
+    let open = |disk: &SimDisk| {
+        Store::open_with(disk, path(), &PageCache::new(TINY_CACHE_BYTES), true).unwrap()
+    };
+    for seed in 0..400 {
+        let disk = disk_with_seed(seed);
+        let (mut store, _) = open(&disk);
+        store.insert(b"t", b"a", b"1").unwrap();
+        store.checkpoint(b"1").unwrap();
+        disk.fail_at(2, Fault::SyncError);
+        store.checkpoint(b"1").expect_err("the sync of its superblock fails");
+        disk.clear_faults();
+        drop(store);
+
+        let (mut store, _) = open(&disk);
+        store.insert(b"t", b"a", b"2").unwrap();
+        disk.fail_at(seed % 3 + 1, Fault::SyncError);
+        drop(store.checkpoint(b"2"));
+        disk.clear_faults();
+        drop(store);
+        disk.power_loss(seed);
+
+        let (store, opened) = open(&disk);
+        assert_eq!(store.get(b"t", b"a").unwrap(), Some(opened.note), "seed {seed}");
+        check(&store);
+    }
+}
+
 /// The same for the name of the file: if its directory could not be synced, the name may be lost.
 #[test]
 fn a_name_that_was_not_synced_is_made_again() {
