@@ -2,6 +2,7 @@
 //!
 //! **See also:** `cursor` for ranges.
 
+use std::borrow::Cow;
 use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
@@ -124,6 +125,9 @@ pub(super) fn shared_below(
     found?.read(pager)
 }
 
+/// The page that a lookup has reached. The upper pages of a tree are borrowed.
+type Reached<'a> = Option<Cow<'a, Arc<Page>>>;
+
 /// Returns the value of each key below the page that belongs to it, as [`shared_below`] does.
 /// Returns `None` for a value that is not in a leaf of the cache.
 ///
@@ -132,10 +136,10 @@ pub(super) fn shared_below(
 pub(super) fn shared_together(
     pager: &Pager,
     keys: &[&[u8]],
-    mut pages: Vec<Option<Arc<Page>>>,
+    mut pages: Vec<Reached<'_>>,
 ) -> Vec<Option<Bytes>> {
     const LINE_BYTES: usize = 64;
-    let touch = |pages: &[Option<Arc<Page>>]| {
+    let touch = |pages: &[Reached<'_>]| {
         black_box(pages.iter().flatten().fold(0, |sum, page| sum ^ page.touch_hints()));
         let cells = pages
             .iter()
@@ -144,21 +148,27 @@ pub(super) fn shared_together(
         black_box(cells.fold(0, |sum, byte| sum ^ byte));
     };
 
-    for _ in 0..MAX_DEPTH {
-        touch(&pages);
-        let is_branch = |page: &Arc<Page>| page.kind() == Kind::Branch;
-        let child = |(page, key): (&Option<Arc<Page>>, &&[u8])| {
+    for depth in 0..MAX_DEPTH {
+        // All lookups read the upper pages, so the processor has them.
+        if depth > 0 {
+            touch(&pages);
+        }
+        let is_branch = |page: &Cow<'_, Arc<Page>>| page.kind() == Kind::Branch;
+        let child = |(page, key): (&Reached<'_>, &&[u8])| {
             page.as_ref().filter(|page| is_branch(page)).map(|page| page.child(page.child_for(key)))
         };
-        let pointers: Vec<Pointer> = pages.iter().zip(keys).filter_map(child).collect();
-        if pointers.is_empty() {
+        if !pages.iter().flatten().any(is_branch) {
             break;
         }
+        let mut pointers = Vec::with_capacity(keys.len());
+        pointers.extend(pages.iter().zip(keys).filter_map(child));
         let branches = pages.iter_mut().filter(|page| page.as_ref().is_some_and(is_branch));
-        branches.zip(pager.cached(&pointers)).for_each(|(branch, child)| *branch = child);
+        for (branch, child) in branches.zip(pager.cached(&pointers)) {
+            *branch = child.map(Cow::Owned);
+        }
     }
 
-    let place = |(page, key): (&Option<Arc<Page>>, &&[u8])| {
+    let place = |(page, key): (&Reached<'_>, &&[u8])| {
         let page = page.as_ref()?;
         match look_in_page(page, key, &mut |value| page.place_of(value)) {
             PageLookup::Inline(place) => Some(place),
@@ -175,7 +185,9 @@ pub(super) fn shared_together(
         }
     }
     black_box(sum);
-    pages.into_iter().zip(places).map(|(page, place)| Some(page_part(page?, place?))).collect()
+    let value =
+        |(page, place): (Reached<'_>, Option<_>)| Some(page_part(page?.into_owned(), place?));
+    pages.into_iter().zip(places).map(value).collect()
 }
 
 /// Returns a part of a page, which stays in memory with it. `Bytes::slice` would raise and lower a

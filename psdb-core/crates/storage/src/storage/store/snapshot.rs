@@ -5,6 +5,7 @@
 //!
 //! A snapshot shows what was in memory, whether or not a checkpoint has made it durable.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
@@ -270,7 +271,7 @@ impl Tree {
         let pager = self.snapshot.pager();
         let upper_page = |key: &&[u8]| {
             let (_, page) = self.upper_pages.as_ref()?.page_for(pager, key).ok()?;
-            Some(page.clone())
+            Some(Cow::Borrowed(page))
         };
         read::shared_together(pager, keys, keys.iter().map(upper_page).collect())
     }
