@@ -29,7 +29,7 @@ use super::syntax::{ast, parser, printer};
 use super::template::Tree;
 use crate::codec::{EncodedDocument, ObjectRef, ValueRef, touch_fields};
 use crate::env::lock::{Mutex, rank};
-use crate::types::{Result, Value};
+use crate::types::{FieldPath, Result, Value};
 
 /// The largest access paths that a program keeps. A cache may keep the program for long.
 const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
@@ -254,11 +254,16 @@ impl Program {
 
     /// What must be true of a document if the lambda is true of it, as far as this is known.
     pub(super) fn known_condition(&self) -> Option<&KnownCondition> {
-        let shape = || Shape::of(self.code(), &Indexed::default());
-        self.0
-            .known
-            .get_or_init(|| self.0.compiled.shape.get_or_init(shape).with(&self.0.values))
-            .as_ref()
+        self.0.known.get_or_init(|| self.shape().with(&self.0.values)).as_ref()
+    }
+
+    /// See [`Shape::equality`].
+    pub(super) fn equality(&self) -> Option<(&FieldPath, &Value)> {
+        self.shape().equality(&self.0.values)
+    }
+
+    fn shape(&self) -> &Shape {
+        self.0.compiled.shape.get_or_init(|| Shape::of(self.code(), &Indexed::default()))
     }
 
     /// As [`Program::known_condition`], also with conditions on the lambdas of indexes.

@@ -7,6 +7,7 @@
 //! needs.
 
 use super::executor::{Execution, Found, Skipped, count_within};
+use crate::query::plan::point;
 use crate::query::{Asked, ByPurpose, Meter, Program, Source};
 use crate::types::{DocumentId, Error, Result, Value};
 
@@ -85,7 +86,11 @@ impl<'q> Brief<'q> {
         }
 
         let after = self.after.map(|(key, id)| (key.clone(), id.clone()));
+        let ids = point::ids(&source, &self.asked)?;
         let mut execution = Execution::of(source, &self.asked).after(after).metered(Meter::brief());
+        if let Some(ids) = ids {
+            execution.begin_with(ids)?;
+        }
         let page = execution.next_page(MAX_RESULTS, MAX_BYTES)?;
         let count = page.found.len() as u64;
         Ok(page.finished.then_some(BriefAnswer { found: page.found, count, skipped: page.skipped }))

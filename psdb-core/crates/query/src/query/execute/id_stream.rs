@@ -85,14 +85,16 @@ impl IdStream {
         }
 
         // Other entries must be read and sorted first.
-        let mut ready = VecDeque::from(match known_ids {
-            Some(ids) => ids,
-            None => ids(source, access, meter)?,
-        });
+        Ok(IdStream::of_all(known_ids.map_or_else(|| ids(source, access, meter), Ok)?, last))
+    }
+
+    /// Those of the ascending `ids` that come after `last`.
+    pub(crate) fn of_all(ids: Vec<DocumentId>, last: Option<&DocumentId>) -> IdStream {
+        let mut ready = VecDeque::from(ids);
         if let Some(last) = last {
             ready.drain(..ready.partition_point(|id| id <= last));
         }
-        Ok(IdStream { ready, unread: None })
+        IdStream { ready, unread: None }
     }
 
     /// The ids in `range`, whose entries all have one value. The value takes `value_bytes` bytes of

@@ -193,6 +193,24 @@ impl Shape {
         }
     }
 
+    /// The field and the value, if the whole lambda is `field == parameter` and no document without
+    /// the field matches.
+    pub(crate) fn equality<'a>(
+        &'a self,
+        values: &'a [Value],
+    ) -> Option<(&'a FieldPath, &'a Value)> {
+        match self {
+            Shape::All(parts) if let [only] = &parts[..] => only.equality(values),
+            Shape::Open { field, test: Test::Compares(Comparator::Equal), slot, .. } => {
+                let value = values.get(*slot).filter(|value| has_key(value))?;
+                let needs_field = field.missing == Missing::Raises
+                    || field.missing == Missing::Reads(Value::Null) && *value != Value::Null;
+                (needs_field && !field.is_element).then_some((&field.path, value))
+            }
+            _ => None,
+        }
+    }
+
     /// The condition for these values of the parameters. Returns `None` if nothing is known.
     pub(crate) fn with(&self, values: &[Value]) -> Option<KnownCondition> {
         match self {

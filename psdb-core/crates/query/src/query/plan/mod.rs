@@ -9,6 +9,7 @@ pub(super) mod field;
 pub(super) mod index_order;
 pub(super) mod instants;
 pub(super) mod planner;
+pub(super) mod point;
 pub(super) mod ranges;
 pub(super) mod spans;
 

@@ -226,13 +226,7 @@ pub(crate) fn plan(
     };
     let results = if is_known { request.limit.unwrap_or(u64::MAX).min(matches) } else { 0 };
 
-    let scanned = match request.limit {
-        // A scan ends when it has enough matches.
-        Some(limit) if request.order.is_none() => {
-            (limit.saturating_mul(all) / matches.max(1)).min(all)
-        }
-        _ => all,
-    };
+    let scanned = scanned(matches, request.limit.filter(|_| request.order.is_none()), all);
 
     // Compare the scan, the indexes and the order of an index.
     let mut best = scan(scanned, candidate.is_some());
@@ -275,6 +269,16 @@ pub(crate) fn plan(
         }
     }
     Ok(best.1)
+}
+
+/// How many of `all` documents a scan reads. It ends when it has `limit` of its `matches`.
+fn scanned(matches: u64, limit: Option<u64>, all: u64) -> u64 {
+    limit.map_or(all, |limit| (limit.saturating_mul(all) / matches.max(1)).min(all))
+}
+
+/// Whether [`plan`] prefers an index with this many `entries` to a scan, for a query without order.
+pub(super) fn is_index_cheaper(entries: u64, limit: Option<u64>, all: u64) -> bool {
+    entries * (ENTRY_COST + FETCH_COST) <= scanned(entries, limit, all).saturating_mul(SCAN_COST)
 }
 
 /// Whether this number of results probably takes more memory than a query may use for sorting.

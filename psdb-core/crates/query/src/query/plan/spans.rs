@@ -51,7 +51,9 @@ pub(crate) fn after(mut prefix: Vec<u8>) -> Vec<u8> {
 
 /// The complete key of a value.
 pub(crate) fn whole_key(value: &Value) -> Vec<u8> {
-    let mut key = Vec::new();
+    const USUAL_KEY_BYTES: usize = 40;
+
+    let mut key = Vec::with_capacity(USUAL_KEY_BYTES);
     key::encode_constant(value, usize::MAX / 2, &mut key);
     key
 }

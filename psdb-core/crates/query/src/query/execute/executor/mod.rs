@@ -344,6 +344,13 @@ impl<S: Source> Execution<S> {
         self
     }
 
+    /// Begins a query without order with the ascending `ids` that its plan would find.
+    pub(super) fn begin_with(&mut self, ids: Vec<DocumentId>) -> Result<()> {
+        self.meter.expect(self.remaining.min(ids.len() as u64))?;
+        self.state = State::Ids(IdStream::of_all(ids, self.after.as_ref().map(|(_, id)| id)));
+        Ok(())
+    }
+
     /// Lets a sort spill into the temporary files of `env`.
     #[must_use]
     #[doc(hidden)]
@@ -624,7 +631,7 @@ impl<S: Source> Execution<S> {
             best,
             look,
             group,
-            waiting: Vec::new(),
+            waiting: Vec::with_capacity(DOCUMENTS_AT_ONCE),
         };
         Ok(walk.run()?.in_order())
     }

@@ -13,8 +13,10 @@ use super::{Execution, State, count};
 use crate::codec::entry::IndexedFields;
 use crate::codec::{EncodedDocument, Metadata};
 use crate::query::limits::MEMORY_BYTES;
+use crate::query::plan::point;
 use crate::query::{
-    Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Meter, Program, Source, SourceIndex,
+    Asked, Brief, Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Meter, Program,
+    Programs, Source, SourceIndex,
 };
 use crate::types::{DocumentId, IndexName, Limits, Result, Timestamp};
 
@@ -256,6 +258,58 @@ proptest! {
             let counted = count(source, Some(&program)).expect("no limit is passed");
             prop_assert_eq!(counted.count, expected.len() as u64, "{}", &filter);
         }
+    }
+}
+
+proptest! {
+    /// A brief query reads the ids of a point lookup without the planner.
+    #[test]
+    fn a_point_lookup_has_the_results_of_its_plan(
+        bodies in prop::collection::vec(prop::option::of(values()), 0..12),
+        field in prop::sample::select(vec!["d['f']", "d.get('f')", "d.get('f', 1)"]),
+        value in values(),
+        limit in prop::option::of(0..3_u64),
+        is_large: bool,
+    ) {
+        let body = |value: &Option<String>| {
+            value.as_ref().map(|value| format!("\"f\": {value}")).unwrap_or_default()
+        };
+        let mut bodies: Vec<String> = bodies.iter().map(body).collect();
+        bodies.push(body(&Some(value.clone())));
+        let source = Memory::new(&bodies, Some("f,g;f"));
+        let source = if is_large { source.with_inflated_count() } else { source };
+
+        let value = source.documents.values().last().and_then(|last| last.get("f"));
+        let value = [("x".to_owned(), value.expect("it has the field").to_value())];
+        let filter = Programs::default().bind(&format!("lambda d: {field} == x"), &value, &[]);
+        let filter = filter.expect("a lambda");
+        let asked = Asked { filter: Some(&filter), limit, ..Asked::default() };
+
+        let brief = Brief { asked, after: None, deny_full_scan: false, is_count: false };
+        let planned = Execution::of(source.clone(), &asked).next_page(100, usize::MAX).unwrap();
+        if let Some(answer) = brief.run(source.clone()).transpose().unwrap() {
+            prop_assert_eq!((answer.found, answer.skipped), (planned.found, planned.skipped));
+        }
+    }
+}
+
+#[test]
+fn only_an_equality_with_few_documents_is_a_point_lookup() {
+    let bodies = [r#""f": 1"#, r#""f": 2"#, r#""f": null"#, ""].map(str::to_owned);
+    let small = Memory::new(&bodies, Some("f"));
+    let large = small.clone().with_inflated_count();
+    for (source, body, limit, is_point) in [
+        (&large, "d['f'] == 2", None, true),
+        (&large, "2 == d.get('f')", Some(1), true),
+        (&large, "d.get('f', 2) == 2", None, false),
+        (&large, "d['f'] >= 2", None, false),
+        (&large, "d['g'] == 2", None, false),
+        (&small, "d['f'] == 2", Some(0), false),
+    ] {
+        let filter = Programs::default().compile(&format!("lambda d: {body}")).unwrap();
+        let asked = Asked { filter: Some(&filter), limit, ..Asked::default() };
+        let ids = point::ids(source, &asked).unwrap();
+        assert_eq!(ids, is_point.then(|| vec!["001".into()]), "{body}");
     }
 }
 
