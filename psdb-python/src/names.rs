@@ -2,6 +2,7 @@
 //!
 //! A kept string needs no allocation, knows its hash, and is shared by all dicts of a result.
 
+use psdb::codec::are_equal;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
@@ -11,18 +12,44 @@ const SLOTS: usize = 1_024;
 /// Longer names are rather data than a schema.
 const LONGEST_BYTES: usize = 64;
 
-type Slot = Option<(Box<str>, Py<PyString>)>;
+type Slot = Option<(Box<[u8]>, Py<PyString>)>;
 
-/// A name replaces the one in its slot. It is locked only with the GIL.
-static KEPT: Mutex<[Slot; SLOTS]> = Mutex::new([const { None }; SLOTS]);
+/// It is locked only with the GIL, and is empty while a [`Names`] has its slots.
+static KEPT: Mutex<Vec<Slot>> = Mutex::new(Vec::new());
 
-pub(crate) fn string<'py>(py: Python<'py>, name: &str) -> Bound<'py, PyString> {
-    if name.len() > LONGEST_BYTES {
-        return PyString::new(py, name);
+/// The kept names, for one result. It holds no lock, since making an object can run any Python
+/// code. A name replaces the one in its slot.
+#[derive(Default)]
+pub(crate) struct Names(Vec<Slot>);
+
+impl Names {
+    /// The string with this UTF-8.
+    pub(crate) fn string<'py>(
+        &mut self,
+        py: Python<'py>,
+        name: &[u8],
+    ) -> PyResult<Bound<'py, PyString>> {
+        if name.len() > LONGEST_BYTES {
+            return PyString::from_bytes(py, name);
+        }
+        if self.0.is_empty() {
+            self.0 = std::mem::take(&mut KEPT.lock());
+            self.0.resize_with(SLOTS, || None);
+        }
+
+        let mix = |hash: usize, byte: &u8| hash.wrapping_mul(31) ^ usize::from(*byte);
+        let string = match &mut self.0[name.iter().fold(0, mix) % SLOTS] {
+            Some((kept, string)) if are_equal(kept, name) => string,
+            slot => &mut slot.insert((name.into(), PyString::from_bytes(py, name)?.unbind())).1,
+        };
+        Ok(string.bind(py).clone())
     }
-    let hash = name.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31) ^ usize::from(byte));
-    match &mut KEPT.lock()[hash % SLOTS] {
-        Some((kept, string)) if **kept == *name => string.bind(py).clone(),
-        slot => slot.insert((name.into(), PyString::new(py, name).unbind())).1.bind(py).clone(),
+}
+
+impl Drop for Names {
+    fn drop(&mut self) {
+        if !self.0.is_empty() {
+            std::mem::swap(&mut self.0, &mut KEPT.lock());
+        }
     }
 }

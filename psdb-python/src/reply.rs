@@ -1,7 +1,7 @@
 //! `Reply`: the result of a call, and the Python objects that it becomes.
 
 use psdb::client::Event;
-use psdb::codec::ValueRef;
+use psdb::codec::{ValueOrBytes, ValueRef};
 use psdb::protocol::SkippedDocuments;
 use psdb::{Document, Value};
 use pyo3::prelude::*;
@@ -9,7 +9,7 @@ use pyo3::types::{PyDict, PyList, PyString};
 use pyo3::{IntoPyObjectExt as _, PyClass};
 
 use crate::failure::Failure;
-use crate::names;
+use crate::names::Names;
 
 type Make = dyn for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyAny>> + Send;
 
@@ -44,14 +44,7 @@ impl Reply {
     }
 
     pub(crate) fn into_python(self, py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
-        match self {
-            Reply::Value(value) => of_value(py, &value),
-            Reply::Document(document) => of_stored(py, ValueRef::Object(document.encoded().root())),
-            Reply::List(items) => list(py, items.into_iter().map(|item| item.into_python(py))),
-            Reply::Dict(items) => dict(py, items.into_iter().map(|(k, v)| (k, v.into_python(py)))),
-            Reply::Exception(failure) => failure.raised(py).into_value(py).into_bound_py_any(py),
-            Reply::Object(make) => make(py),
-        }
+        Objects { py, names: Names::default() }.of_reply(self)
     }
 }
 
@@ -103,47 +96,87 @@ impl From<SkippedDocuments> for Reply {
     }
 }
 
-fn of_stored<'py>(py: Python<'py>, value: ValueRef<'_>) -> PyResult<Bound<'py, PyAny>> {
-    match value {
-        ValueRef::Str(text) => Ok(PyString::new(py, text).into_any()),
-        ValueRef::Array(items) => list(py, items.iter().map(|item| of_stored(py, item))),
-        ValueRef::Object(fields) => dict(py, fields.iter().map(|(k, v)| (k, of_stored(py, v)))),
-        simple => of_value(py, &simple.to_value()),
-    }
-}
-
-fn of_value<'py>(py: Python<'py>, value: &Value) -> PyResult<Bound<'py, PyAny>> {
-    match value {
-        Value::Null => Ok(py.None().into_bound(py)),
-        Value::Bool(truth) => truth.into_bound_py_any(py),
-        // The stable ABI makes an integer of 128 bits from two.
-        Value::Int(number) => i64::try_from(*number)
-            .map_or_else(|_| number.into_bound_py_any(py), |small| small.into_bound_py_any(py)),
-        Value::Float(number) => number.into_bound_py_any(py),
-        Value::String(text) => Ok(PyString::new(py, text).into_any()),
-        Value::Array(items) => list(py, items.iter().map(|item| of_value(py, item))),
-        Value::Object(fields) => dict(py, fields.iter().map(|(k, v)| (&**k, of_value(py, v)))),
-    }
-}
-
-fn list<'py>(
+/// Makes the Python objects of one reply.
+struct Objects<'py> {
     py: Python<'py>,
-    items: impl Iterator<Item = PyResult<Bound<'py, PyAny>>>,
-) -> PyResult<Bound<'py, PyAny>> {
-    let list = PyList::empty(py);
-    for item in items {
-        list.append(item?)?;
-    }
-    Ok(list.into_any())
+    names: Names,
 }
 
-fn dict<'py, 'n>(
-    py: Python<'py>,
-    fields: impl Iterator<Item = (&'n str, PyResult<Bound<'py, PyAny>>)>,
-) -> PyResult<Bound<'py, PyAny>> {
-    let dict = PyDict::new(py);
-    for (name, value) in fields {
-        dict.set_item(names::string(py, name), value?)?;
+type Object<'py> = PyResult<Bound<'py, PyAny>>;
+
+impl<'py> Objects<'py> {
+    fn of_reply(&mut self, reply: Reply) -> Object<'py> {
+        let py = self.py;
+        match reply {
+            Reply::Value(value) => self.of_value(&value),
+            Reply::Document(document) => {
+                self.of_stored(ValueRef::Object(document.encoded().root()))
+            }
+            Reply::List(items) => self.list(items, Objects::of_reply),
+            Reply::Dict(items) => {
+                let items = items.into_iter().map(|(name, item)| (name.as_bytes(), item));
+                self.dict(items, Objects::of_reply)
+            }
+            Reply::Exception(failure) => failure.raised(py).into_value(py).into_bound_py_any(py),
+            Reply::Object(make) => make(py),
+        }
     }
-    Ok(dict.into_any())
+
+    fn of_stored(&mut self, value: ValueRef<'_>) -> Object<'py> {
+        match value {
+            ValueRef::Str(text) => Ok(PyString::new(self.py, text).into_any()),
+            ValueRef::Array(items) => self.list(items.iter(), Objects::of_stored),
+            ValueRef::Object(fields) => {
+                self.dict(fields.iter_bytes(), |objects, value| match value {
+                    ValueOrBytes::Text(text) => {
+                        Ok(PyString::from_bytes(objects.py, text)?.into_any())
+                    }
+                    ValueOrBytes::Other(value) => objects.of_stored(value),
+                })
+            }
+            simple => self.of_value(&simple.to_value()),
+        }
+    }
+
+    fn of_value(&mut self, value: &Value) -> Object<'py> {
+        let py = self.py;
+        match value {
+            Value::Null => Ok(py.None().into_bound(py)),
+            Value::Bool(truth) => truth.into_bound_py_any(py),
+            // The stable ABI makes an integer of 128 bits from two.
+            Value::Int(number) => i64::try_from(*number)
+                .map_or_else(|_| number.into_bound_py_any(py), |small| small.into_bound_py_any(py)),
+            Value::Float(number) => number.into_bound_py_any(py),
+            Value::String(text) => Ok(PyString::new(py, text).into_any()),
+            Value::Array(items) => self.list(items, Objects::of_value),
+            Value::Object(fields) => self.dict(
+                fields.iter().map(|(name, value)| (name.as_bytes(), value)),
+                Objects::of_value,
+            ),
+        }
+    }
+
+    fn list<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        make: impl Fn(&mut Self, T) -> Object<'py>,
+    ) -> Object<'py> {
+        let list = PyList::empty(self.py);
+        for item in items {
+            list.append(make(self, item)?)?;
+        }
+        Ok(list.into_any())
+    }
+
+    fn dict<'n, T>(
+        &mut self,
+        fields: impl IntoIterator<Item = (&'n [u8], T)>,
+        make: impl Fn(&mut Self, T) -> Object<'py>,
+    ) -> Object<'py> {
+        let dict = PyDict::new(self.py);
+        for (name, value) in fields {
+            dict.set_item(self.names.string(self.py, name)?, make(self, value)?)?;
+        }
+        Ok(dict.into_any())
+    }
 }

@@ -23,5 +23,5 @@ pub mod key;
 mod sealed;
 
 pub use document::{ArrayRef, EncodedDocument, Metadata, ObjectRef, RESERVED_FIELDS, ValueRef};
-pub use document::{Place, touch_fields};
+pub use document::{Place, ValueOrBytes, are_equal, touch_fields};
 pub use sealed::PageKey;

@@ -68,6 +68,15 @@ pub enum ValueRef<'a> {
     Object(ObjectRef<'a>),
 }
 
+/// A value of [`ObjectRef::iter_bytes`].
+#[doc(hidden)]
+pub enum ValueOrBytes<'a> {
+    /// The UTF-8 of a string.
+    Text(&'a [u8]),
+    /// Any other value.
+    Other(ValueRef<'a>),
+}
+
 /// An array inside an encoded document. Equality is equality of the encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArrayRef<'a> {
@@ -319,6 +328,16 @@ impl<'a> ObjectRef<'a> {
         (0..self.len()).map(move |index| {
             let (name, value) = object.unread(index);
             (text(name), read_value(value))
+        })
+    }
+
+    /// As [`ObjectRef::iter`], for a reader that checks UTF-8 itself. A name is its bytes, and so
+    /// is a value that is a string.
+    #[doc(hidden)]
+    pub fn iter_bytes(&self) -> impl Iterator<Item = (&'a [u8], ValueOrBytes<'a>)> {
+        (0..self.len()).map(|index| match self.unread(index) {
+            (name, [STRING, payload @ ..]) => (name, ValueOrBytes::Text(content(payload))),
+            (name, value) => (name, ValueOrBytes::Other(read_value(value))),
         })
     }
 

@@ -27,7 +27,7 @@ use crate::types::{Error, Limits, Result, Value};
 pub use builder::Builder;
 pub(crate) use builder::{DuplicateName, duplicate};
 pub use layout::{ArrayRef, ObjectRef, ValueRef};
-pub use layout::{Place, are_equal, touch_fields};
+pub use layout::{Place, ValueOrBytes, are_equal, touch_fields};
 pub use metadata::{Metadata, RESERVED_FIELDS};
 pub use size::too_large_to_store;
 
