@@ -9,7 +9,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, poll_immediate};
 use psdb::{Error, Outcome};
 use pyo3::prelude::*;
 
@@ -64,7 +64,13 @@ pub(crate) fn wait<T: Send>(
     mut work: impl Future<Output = T> + Send + Unpin,
 ) -> PyResult<T> {
     loop {
-        let a_while = async { tokio::time::timeout(SIGNAL_INTERVAL, &mut work).await };
+        let a_while = async {
+            // Most requests to an embedded database end in their first step, and need no timer.
+            match poll_immediate(&mut work).await {
+                Some(result) => Ok(result),
+                None => tokio::time::timeout(SIGNAL_INTERVAL, &mut work).await,
+            }
+        };
         if let Ok(result) = py.detach(|| process.block_on(a_while)) {
             return Ok(result);
         }

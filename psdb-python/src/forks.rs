@@ -6,16 +6,34 @@
 //!
 //! **Not supported:** a fork by C code in a Python without `ctypes`.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use psdb::Shared;
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 use pyo3::types::{PyCFunction, PyDict};
 
+/// The number of this process, if every fork runs the handlers; otherwise 0.
+static PROCESS_ID: AtomicU32 = AtomicU32::new(0);
+
+/// The number of this process. A request needs it several times, so it is kept if possible.
+pub(crate) fn process_id() -> u32 {
+    match PROCESS_ID.load(Ordering::Relaxed) {
+        0 => std::process::id(),
+        id => id,
+    }
+}
+
+fn note_process_id() {
+    PROCESS_ID.store(std::process::id(), Ordering::Relaxed);
+}
+
 pub(crate) fn watch(py: Python<'_>) -> PyResult<()> {
     if cfg!(not(unix)) {
         return Ok(());
     }
-    register_with_c_library(py).or_else(|_no_ctypes| register_with_python(py))
+    let registered = register_with_c_library(py).map(|()| note_process_id());
+    registered.or_else(|_no_ctypes| register_with_python(py))
 }
 
 /// Calls `pthread_atfork`, for which Rust has no safe function. The handlers stay valid, because
@@ -63,5 +81,6 @@ extern "C" fn in_parent() {
 }
 
 extern "C" fn in_child() {
+    note_process_id();
     Shared::after_fork_in_child();
 }

@@ -10,8 +10,8 @@ use pyo3::prelude::*;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
-use crate::failure;
 use crate::mutex::Mutex;
+use crate::{failure, forks};
 
 /// It is locked only with the GIL, which a thread that forks has too.
 static CURRENT: Mutex<Option<Process>> = Mutex::new(None);
@@ -38,12 +38,12 @@ impl Process {
         }
         let start = || Builder::new_multi_thread().thread_name("psdb").enable_all().build();
         let runtime = with_thread_locals(start)?;
-        let process = Process { id: std::process::id(), runtime: Box::leak(Box::new(runtime)) };
+        let process = Process { id: forks::process_id(), runtime: Box::leak(Box::new(runtime)) };
         Ok(*current.insert(process))
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        self.id == std::process::id()
+        self.id == forks::process_id()
     }
 
     pub(crate) fn local<T: Send>(self, value: T) -> Local<T> {

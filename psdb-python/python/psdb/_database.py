@@ -177,8 +177,10 @@ class Database(Generic[T]):
         missing document. Returns the "old" or the "new" document if `returning` asks for it.
         """
         patch = {} if patch is None else patch
-        options = (unset, upsert, if_version, if_created_at, returning)
-        write, _ = change(self._model, "update", patch, parameters, *options)
+        model = self._model
+        write, _ = change(
+            model, "update", patch, parameters, unset, upsert, if_version, if_created_at, returning
+        )
         call = self._documents.write_one(id, write)
         return self._run(call, self._checking([patch], self._written))
 
@@ -336,6 +338,8 @@ class Database(Generic[T]):
     def get_many(self, ids: Iterable[Id]) -> list[T | None]:
         """Returns a document or None for each id."""
         call = self._documents.get_many(several(ids))
+        if self._model is None:
+            return self._run(call)
         return self._run(call, lambda found: list(map(self._one, found)))
 
     def get_by(self, index: str, value: object) -> T | None:

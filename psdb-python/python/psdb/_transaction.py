@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable
+from types import CoroutineType
 from typing import Any, Self, TypeVar, overload
 
 from . import _native
@@ -126,7 +126,7 @@ def run_until_it_counts(
         while True:
             try:
                 result = function(Transaction(run, attempts.transaction()))
-                if inspect.iscoroutine(result):
+                if isinstance(result, CoroutineType):
                     result.close()
                     raise TypeError("an async function needs a client of psdb.aio")
             except Exception:
