@@ -11,7 +11,7 @@ use psdb::{DocumentId, Limits, Value};
 use pyo3::exceptions::{PyUnicodeEncodeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
+use pyo3::types::{IntoPyDict as _, PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
 
 use crate::failure::invalid_value;
 use crate::reply::Reply;
@@ -63,6 +63,18 @@ impl Json {
                 Err(mistake.raised(object.py()))
             }
         }
+    }
+}
+
+impl Plain {
+    /// Reads the value of the parameter `name`, which an error names.
+    pub(crate) fn named(name: &str, object: &Bound<'_, PyAny>) -> PyResult<Value> {
+        if let Some(value) = simple(object) {
+            return Ok(value);
+        }
+        let Plain(fields) = [(name, object)].into_py_dict(object.py())?.extract()?;
+        let Value::Object(mut fields) = fields else { unreachable!("a dict is an object") };
+        Ok(fields.remove(0).1)
     }
 }
 
@@ -247,6 +259,10 @@ fn simple(object: &Bound<'_, PyAny>) -> Option<Value> {
         Some(Value::Null)
     } else if let Ok(text) = object.cast_exact::<PyString>() {
         text.to_str().ok().filter(|text| text.len() < Limits::TEXT_BYTES).map(Value::from)
+    } else if let Ok(truth) = object.cast_exact::<PyBool>() {
+        Some(truth.is_true().into())
+    } else if let Ok(number) = object.cast_exact::<PyFloat>() {
+        number.value().is_finite().then(|| Value::Float(number.value()))
     } else {
         object.cast_exact::<PyInt>().ok()?.extract::<i64>().ok().map(Value::from)
     }

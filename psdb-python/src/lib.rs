@@ -30,6 +30,7 @@ mod feeds;
 mod files;
 mod forks;
 mod input;
+mod known_texts;
 mod locks;
 mod mutex;
 mod names;
@@ -59,6 +60,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<administration::Administration>()?;
     module.add_class::<feeds::Feeds>()?;
     module.add_class::<feed_reader::FeedReader>()?;
+    module.add_class::<known_texts::BoundText>()?;
     module.add_class::<locks::Locks>()?;
     module.add_class::<users::Users>()?;
     module.add_class::<files::Files>()?;
@@ -72,6 +74,8 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(files::prune_backups, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;
+    module.add_function(wrap_pyfunction!(known_texts::known_text, module)?)?;
+    module.add_function(wrap_pyfunction!(known_texts::note_text, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_names, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_texts, module)?)?;
     module.add_function(wrap_pyfunction!(specs::renamed_text, module)?)?;

@@ -9,9 +9,9 @@ use pyo3::types::{PyString, PyTuple};
 
 use crate::failure::{OrRaise as _, refused};
 use crate::input::{Json, Plain};
+use crate::known_texts::BoundText;
 
-/// The text of a lambda, and a dict with the values of its parameters. A text with the attribute
-/// `has_defaults` reads fields that its model allows to be missing.
+/// The text of a lambda and a dict with the values of its parameters, or a [`BoundText`].
 pub(crate) struct Text(pub(crate) Lambda);
 
 /// Filter, sort, descending, skip, limit, select, strict, parameters.
@@ -30,12 +30,16 @@ impl<'py> FromPyObject<'_, 'py> for Text {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Text> {
+        let py = object.py();
+        if let Ok(bound) = object.cast_exact::<BoundText>() {
+            let mut text = unbound(bound.get().text().bind(py))?;
+            for (name, value) in bound.get().parameters() {
+                text = text.bind(name, &Plain::named(name, value.bind(py))?);
+            }
+            return Ok(Text(text));
+        }
         let (text, values): (Bound<'_, PyString>, Plain) = object.extract()?;
-        let has_defaults =
-            !text.is_exact_instance_of::<PyString>() && text.hasattr("has_defaults")?;
-        let text = lambda(text.extract::<String>()?);
-        let text = if has_defaults { text.with_defaults() } else { text };
-        Ok(Text(named(values).fold(text, |it, (name, value)| it.bind(&name, &value))))
+        Ok(Text(named(values).fold(unbound(&text)?, |it, (name, value)| it.bind(&name, &value))))
     }
 }
 
@@ -85,9 +89,16 @@ pub(crate) fn renamed_text(text: &str, name: &str, to: &str) -> String {
     Lambda::renamed_text(text, name, to)
 }
 
-fn edit(kind: String, fields: Option<Json>, lambda: Option<String>) -> Result<Edit> {
+/// A text with the attribute `has_defaults` reads fields that its model allows to be missing.
+fn unbound(text: &Bound<'_, PyString>) -> PyResult<Lambda> {
+    let has_defaults = !text.is_exact_instance_of::<PyString>() && text.hasattr("has_defaults")?;
+    let text = lambda(text.extract::<String>()?);
+    Ok(if has_defaults { text.with_defaults() } else { text })
+}
+
+fn edit(kind: &str, fields: Option<Json>, lambda: Option<String>) -> Result<Edit> {
     let patch = fields.map(|json| Patch::Json(json.0)).or(lambda.map(Patch::Lambda));
-    match (kind.as_str(), patch) {
+    match (kind, patch) {
         ("update", Some(patch)) => Ok(Edit::Update(patch)),
         ("replace", Some(patch)) => Ok(Edit::Replace(patch)),
         ("delete", None) => Ok(Edit::Delete),

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, timedelta, timezone
 from math import sqrt
 from pathlib import Path
-from types import SimpleNamespace
+from types import FunctionType, SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import psdb
@@ -179,6 +179,34 @@ def test_values_are_read_when_the_query_is_made(films):
     found = films.find(lambda f: f["year"] in years)
     years[0] = 1985
     assert [film["_id"] for film in found] == ["a"]
+
+
+def test_one_lambda_follows_the_types_and_the_places_of_its_variables(films):
+    """From its second call on, a lambda with plain variables is not translated again."""
+
+    def after(year):
+        return lambda f: year is not None and f["year"] > year
+
+    def longer(limit):
+        return lambda f: len(f["_id"]) + f["year"] > limit
+
+    documents = list(films)
+    for value in [1950, 1980, 1979.5, math.inf, True, 1980, -math.inf, 2**63, 1979.5, 0]:
+        for function in (after(value), longer(value)):
+            expected = [it["_id"] for it in documents if function(it)]
+            assert [it["_id"] for it in films.find(function)] == expected, value
+    with pytest.raises(psdb.InvalidValue, match="'limit'.*64 bits"):
+        films.find_one(longer(2**70))
+
+    names = {**globals(), "limit": 1}
+    moved = FunctionType((lambda f: len(f) > limit).__code__, names)  # noqa: F821
+    for _ in range(2):
+        assert translate(moved) == ("lambda f: len(f) > limit", {"limit": 1})
+    names.update(len=abs, limit="a")
+    assert translate(moved) == ("lambda f: abs(f) > limit", {"limit": "a"})
+    del names["limit"]
+    with pytest.raises(psdb.InvalidQuery, match="NameError"):
+        translate(moved)
 
 
 def test_threads_do_not_see_each_others_values():

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from os import PathLike
+from types import FunctionType
 from typing import Any, Literal, TypeAlias, TypeVar, cast
 from uuid import UUID
 
@@ -12,7 +13,7 @@ from ._lambdas import Argument, Purpose, read_path, translate, translate_step
 from ._lambdas.parameters import sent_parameters
 from ._models import reader
 from ._names import stored_path, with_stored_names
-from ._native import stored
+from ._native import known_text, stored
 from ._values import OWN_TIMES, own_time_text
 
 T = TypeVar("T")
@@ -131,9 +132,11 @@ def document(given: object, model: type | None) -> object:
 
 def fields_to_set(given: object, model: type | None) -> object:
     """Returns the fields of a patch under their stored names."""
-    if not isinstance(given, Mapping):
+    # The test for an abstract class is slow.
+    if type(given) is not dict and not isinstance(given, Mapping):
         return given
-    for name in _OPERATORS.intersection(given):
+    if not _OPERATORS.isdisjoint(given):
+        name = min(_OPERATORS.intersection(given))
         example = 'lambda d: {"n": d["n"] + 1}'
         raise InvalidValue(f"PSDB has no operator {name}; give the fields, or one like {example}")
     return given if model is None else with_stored_names(given, model)
@@ -159,7 +162,9 @@ def moment(time: Time) -> str | timedelta:
 
 def several(items: object) -> list[Any]:
     """The items of an argument, where a single text or lambda stands for itself."""
-    return list(items) if isinstance(items, Iterable) and not isinstance(items, str) else [items]
+    if type(items) is list or (isinstance(items, Iterable) and not isinstance(items, str)):
+        return list(items)
+    return [items]
 
 
 def query(
@@ -176,8 +181,9 @@ def query(
 ) -> tuple[Any, ...]:
     """A query as the native module reads it."""
     taken = taken or parameters
+    known = type(filter) is FunctionType and not taken and known_text(filter, model, "condition")
     return (
-        None if filter is None else condition(filter, model, taken),
+        None if filter is None else known or condition(filter, model, taken),
         None if sort is None else value(sort, model, taken, "index order")[0],
         descending,
         skip,
@@ -208,8 +214,8 @@ def change(
         patch = (document if kind == "replace" else fields_to_set)(patch, model)
     has_paths = type(unset) is not tuple or unset
     paths = [stored_path(model, path) for path in several(unset)] if has_paths else ()
-    if isinstance(if_created_at, datetime):
+    if if_created_at and isinstance(if_created_at, datetime):
         if_created_at = own_time_text(if_created_at)
-    conditions = (upsert, if_version, if_created_at)
     sent = parameters and sent_parameters(parameters)
-    return (kind, patch, function, sent, paths, *conditions, returning), parameters
+    write = (kind, patch, function, sent, paths, upsert, if_version, if_created_at, returning)
+    return write, parameters

@@ -4,7 +4,8 @@
                                                 └─► the rest ─ writer ─► text
 
 The first two steps run once for a code object. The writer runs once for each combination of a
-model and of the shapes of the outside values. Every call collects the values again.
+model and of the shapes of the outside values. Every call collects the values again. If they are
+plain variables, the native module does that (`known_texts`).
 
 Invariant: no outside value is kept, and none becomes text. The text depends only on their types,
 and on the truth of those that decide an `and`, an `or` or an `if`.
@@ -20,7 +21,7 @@ from typing import Any, TypeAlias
 
 from .._errors import InvalidQuery
 from .._names import alias_table, layout
-from .._native import path_names, path_texts
+from .._native import known_text, path_names, path_texts
 from .fields import model_of, warn_of_unknown
 from .parameters import sent_text
 from .patches import renaming
@@ -73,6 +74,8 @@ def translate_step(
         if isinstance(function, str):
             return (sent_text(function, taken) if taken else function, None), None
         function = function if is_function(function) else _as_lambda(function)
+    elif not taken and (known := known_text(function, model, purpose)):
+        return known.step()
     try:
         text, values = Translation.of(function).apply(function, model, purpose, lasting)
     except (Refusal, RecursionError) as cause:
