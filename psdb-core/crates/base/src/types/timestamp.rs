@@ -45,12 +45,16 @@ impl Timestamp {
 
     /// Reads a text in the form that [`Timestamp`] prints; `None` for any other text.
     pub fn parse(text: &str) -> Option<Timestamp> {
-        let text: &[u8; LENGTH] = text.as_bytes().try_into().ok()?;
-        let fits = |(byte, form): (&u8, &u8)| match form {
-            b'0' => byte.is_ascii_digit(),
-            separator => byte == separator,
-        };
-        if !text.iter().zip(FORM).all(fits) {
+        Timestamp::parse_bytes(text.as_bytes())
+    }
+
+    /// As [`Timestamp::parse`], for bytes that need not be UTF-8.
+    pub(crate) fn parse_bytes(text: &[u8]) -> Option<Timestamp> {
+        let text: &[u8; LENGTH] = text.try_into().ok()?;
+        let fits =
+            |(byte, form): (&u8, &u8)| byte.wrapping_sub(*form) <= u8::from(*form == b'0') * 9;
+        // Without an early end, this takes a few vector instructions.
+        if text.iter().zip(FORM).filter(|pair| !fits(*pair)).count() > 0 {
             return None;
         }
 
@@ -65,7 +69,8 @@ impl Timestamp {
 
         // A date that does not exist, such as the 30th of February, becomes another one on the way
         // back.
-        let is_valid = hour < 24 && minute < 60 && second < 60 && civil_from_days(days) == date;
+        let is_date = (1..=12).contains(&date.1) && date.2 <= 28 || civil_from_days(days) == date;
+        let is_valid = hour < 24 && minute < 60 && second < 60 && is_date;
         let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second;
         is_valid.then(|| Timestamp(seconds * 1_000 + part(20, 23)))
     }

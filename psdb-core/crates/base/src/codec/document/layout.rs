@@ -361,6 +361,14 @@ impl<'a> ObjectRef<'a> {
             .then(|| self.value_if_named(table.item(index), name))?
             .map(read_value)
     }
+
+    /// As [`ObjectRef::at`], for the bytes of a string.
+    pub(super) fn text_at(&self, index: usize, name: &str) -> Option<&'a [u8]> {
+        let table = Table::of(self.body);
+        let value =
+            (index < table.count()).then(|| self.value_if_named(table.item(index), name))??;
+        (value[0] == STRING).then(|| content(&value[1..]))
+    }
 }
 
 /// Most fields with a small value are not longer than this.

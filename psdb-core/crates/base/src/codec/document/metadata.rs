@@ -7,7 +7,7 @@
 //!
 //! **See also:** `shard`, which sets versions and times.
 
-use super::{Builder, EncodedDocument, ValueRef, finish, invalid};
+use super::{Builder, EncodedDocument, ValueRef, finish, invalid, layout};
 use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
 /// The top-level fields that only PSDB sets. A user may set `_id`, so it is not among them.
@@ -196,15 +196,12 @@ impl EncodedDocument {
     pub fn metadata(&self) -> Result<Metadata> {
         let missing = |field: &str| invalid(format!("it has no valid {field}"));
         let root = self.root();
-        let text = |at: usize, field: &str| match root.at(at, field) {
-            Some(ValueRef::Str(text)) => Ok(text),
-            _ => Err(missing(field)),
-        };
-        let time = |text: &str, field| Timestamp::parse(text).ok_or_else(|| missing(field));
+        let text = |at: usize, field: &str| root.text_at(at, field).ok_or_else(|| missing(field));
+        let time = |text: &[u8], field| Timestamp::parse_bytes(text).ok_or_else(|| missing(field));
 
         let [version, created, updated] = RESERVED_FIELDS;
         let last = root.len().saturating_sub(RESERVED_FIELDS.len());
-        let id = text(0, "_id")?;
+        let id = layout::text(text(0, "_id")?);
         let number = match root.at(last, version) {
             Some(ValueRef::Int(number)) => u64::try_from(number).ok(),
             _ => None,

@@ -43,8 +43,19 @@ struct KeyPosition {
     leaf: Arc<Page>,
     /// How many entries of the leaf are below the key.
     below: usize,
-    /// About which part of all entries is below the key.
-    fraction: f64,
+    /// The child of the root that has the key; `None` if the root is the leaf.
+    child: Option<usize>,
+    /// About which part of the entries of that child is below the key.
+    fraction_of_child: f64,
+}
+
+impl KeyPosition {
+    /// About which part of all entries is below the key. It reads the children of the root.
+    fn fraction(&self, pager: &Pager, upper_pages: &UpperPages) -> Result<f64, StorageError> {
+        let share = self.child.map(|at| upper_pages.child_share(pager, at)).transpose()?;
+        let (before, width) = share.unwrap_or((0.0, 1.0));
+        Ok(before + width * self.fraction_of_child)
+    }
 }
 
 /// Estimates how many of the `entries` of a tree have keys between two keys. Calls `look` with each
@@ -71,7 +82,8 @@ pub(super) fn entries_between(
         return Ok(within(&low.leaf, low.below..high.below, look));
     }
 
-    let fraction = (high.fraction - low.fraction).clamp(0.0, 1.0);
+    let fraction = high.fraction(pager, upper_pages)? - low.fraction(pager, upper_pages)?;
+    let fraction = fraction.clamp(0.0, 1.0);
     Ok(Estimate { entries: (fraction * entries as f64).round() as u64, shown: false })
 }
 
@@ -83,7 +95,7 @@ pub(super) fn divide(
     share: f64,
     parts: usize,
 ) -> Result<(Vec<Vec<u8>>, bool), StorageError> {
-    let start = locate(pager, upper_pages, after)?.fraction;
+    let start = locate(pager, upper_pages, after)?.fraction(pager, upper_pages)?;
     let is_to_end = start + share >= 1.0;
     let width = share.min(1.0 - start) / parts as f64;
 
@@ -153,7 +165,8 @@ fn locate(
     let mut pointer = upper_pages.pointer();
     let mut depth = 0;
     let mut at = 0;
-    // The part of all entries before the current page, and the part below it.
+    let mut child = None;
+    // The part of that child's entries before the current page, and the part below it.
     let mut fraction = 0.0;
     let mut width = 1.0;
 
@@ -164,7 +177,7 @@ fn locate(
             Kind::Branch => {
                 at = page.child_for(key);
                 if depth == 0 {
-                    (fraction, width) = upper_pages.child_share(pager, at)?;
+                    child = Some(at);
                 } else {
                     width /= page.children() as f64;
                     fraction += width * at as f64;
@@ -176,7 +189,7 @@ fn locate(
             Kind::Leaf => {
                 let below = page.search(key).unwrap_or_else(|at| at);
                 fraction += width * below as f64 / page.count().max(1) as f64;
-                return Ok(KeyPosition { leaf: page, below, fraction });
+                return Ok(KeyPosition { leaf: page, below, child, fraction_of_child: fraction });
             }
             Kind::Overflow => return Err(misplaced(pager, pointer)),
         }
