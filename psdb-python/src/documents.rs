@@ -138,12 +138,13 @@ impl Documents {
         Ok(Call::new(process, work))
     }
 
-    /// Returns the first result or `None`, and the skipped documents.
+    /// Returns the first document or `None`. If documents were skipped, it returns a list of both.
     fn find_one(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
         self.call(py, async move |it| {
             let mut rows = it.find(query.0).await?;
             let first = rows.next().await?.map_or(Reply::NONE, Reply::from);
-            Ok(Reply::List(vec![first, rows.skipped().into()]))
+            let skipped = rows.skipped();
+            Ok(if skipped.count == 0 { first } else { Reply::List(vec![first, skipped.into()]) })
         })
     }
 

@@ -3,6 +3,7 @@
 //! A kept string needs no allocation, knows its hash, and is shared by all dicts of a result.
 
 use psdb::codec::are_equal;
+use psdb::codec::key::head;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
@@ -37,13 +38,19 @@ impl Names {
             self.0.resize_with(SLOTS, || None);
         }
 
-        let mix = |hash: usize, byte: &u8| hash.wrapping_mul(31) ^ usize::from(*byte);
-        let string = match &mut self.0[name.iter().fold(0, mix) % SLOTS] {
+        let string = match &mut self.0[slot_of(name)] {
             Some((kept, string)) if are_equal(kept, name) => string,
             slot => &mut slot.insert((name.into(), PyString::from_bytes(py, name)?.unbind())).1,
         };
         Ok(string.bind(py).clone())
     }
+}
+
+/// A hash of the length and of both ends.
+fn slot_of(name: &[u8]) -> usize {
+    let ends = head(name) ^ head(&name[name.len().saturating_sub(8)..]).rotate_left(29);
+    let hash = (ends ^ name.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (hash >> (u64::BITS - SLOTS.ilog2())) as usize
 }
 
 impl Drop for Names {

@@ -182,7 +182,7 @@ class Database(Generic[T]):
             model, "update", patch, parameters, unset, upsert, if_version, if_created_at, returning
         )
         call = self._documents.write_one(id, write)
-        return self._run(call, self._checking([patch], self._written))
+        return self._run(call, self._checking([patch], self._written if returning else nothing))
 
     @overload
     def replace(
@@ -708,11 +708,13 @@ class Database(Generic[T]):
             applied.outcome, applied.details = "unknown", {"document": document}
             raise applied from error.__cause__
 
-    def _first(self, reply: tuple[object, Skipped]) -> T | None:
-        document, skipped = reply
-        if skipped:
+    def _first(self, document: T | list[Any] | None) -> T | None:
+        if type(document) is list:
+            document, skipped = document
             warn_of_skipped(skipped)
-        return None if document is None else self._read(document)
+        if document is None or self._model is None:
+            return document  # type: ignore[return-value]
+        return self._read(document)
 
     def _page(self, reply: tuple[list[Any], str | None, Skipped]) -> Page[T]:
         page = Page(map(self._read, reply[0]))
