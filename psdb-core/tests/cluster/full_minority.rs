@@ -54,6 +54,13 @@ pub(crate) async fn leave(cluster: &Cluster, node: &str, free_bytes: u64) -> Sim
     limit_disk(cluster, node, CAPACITY).await
 }
 
+/// Fills a disk, and again after its node has given back the space that it can.
+async fn leave_for_good(cluster: &Cluster, node: &str, free_bytes: u64) {
+    leave(cluster, node, NEARLY_FULL).await;
+    cluster.env().sleep(Duration::from_secs(10)).await;
+    leave(cluster, node, free_bytes).await;
+}
+
 async fn reports(cluster: &Cluster, kind: ProblemKind) {
     eventually(cluster, kind.as_str(), || async {
         let status = cluster.client().status().await.expect("a master leads");
@@ -145,6 +152,48 @@ async fn with_a_full_disk_and_a_dead_worker_only_deletions_work() {
     notes.delete_one(&"first".into()).await.expect("it has caught up within its reserve");
 
     cluster.restart(dead).await.expect("restarts");
+    eventually(&cluster, "a write", || async { notes.insert_one(&note()).await.is_ok() }).await;
+}
+
+/// One shard whose third worker is down, and will need a snapshot of 8 MB.
+async fn with_a_worker_far_behind(seed: u64) -> (Cluster, Database, Vec<String>) {
+    let (cluster, notes) = start(seed).await;
+    let workers = workers(&cluster).await;
+    let behind = cluster.shard_status(SHARD).await[&workers[2]].last_log;
+    cluster.crash(&workers[2]).await.expect("crashes");
+    for _ in 0..400 {
+        notes.insert_one(&note()).await.expect("the majority goes on");
+    }
+    eventually(&cluster, "logs that are not kept for it", || async {
+        cluster.shard_status(SHARD).await.values().all(|status| status.purged > behind)
+    })
+    .await;
+    (cluster, notes, workers)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_snapshot_the_leader_cannot_write_is_no_part_of_a_majority() {
+    let (cluster, notes, workers) = with_a_worker_far_behind(19).await;
+    let [leader, full, behind] = &workers[..] else { panic!("three workers") };
+    leave_for_good(&cluster, full, ALMOST_NONE).await;
+    let disk = leave(&cluster, leader, 3 << 20).await;
+    cluster.restart(behind).await.expect("restarts");
+    cluster.env().sleep(Duration::from_secs(3)).await;
+
+    let refused = notes.insert_one(&json!({})).await.expect_err("no majority has room");
+    assert!(refused.to_string().contains(&format!("node {full} is nearly full")), "{refused}");
+    notes.delete_one(&"first".into()).await.expect("the full follower uses its reserve");
+
+    disk.set_capacity(None);
+    catches_up(&cluster, behind).await;
+    notes.insert_one(&note()).await.expect("the majority goes on");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_leader_hands_over_to_the_one_that_can_write_the_snapshot() {
+    let (cluster, notes, workers) = with_a_worker_far_behind(20).await;
+    leave_for_good(&cluster, &workers[0], NEARLY_FULL).await;
+    cluster.restart(&workers[2]).await.expect("restarts");
     eventually(&cluster, "a write", || async { notes.insert_one(&note()).await.is_ok() }).await;
 }
 

@@ -33,6 +33,8 @@ pub(in crate::raft) struct Heard {
     /// Whether its last status says that its disk is nearly full.
     is_full: bool,
     refused_at: Option<Instant>,
+    /// When the last snapshot for it failed, unless one has been installed since.
+    snapshot_failed_at: Option<Instant>,
     unanswered_since: Option<Instant>,
 }
 
@@ -43,6 +45,11 @@ impl Heard {
 
     pub(in crate::raft) fn lacks_room(&self, now: Instant) -> bool {
         self.is_full || self.refused_within(REFUSAL_LIFETIME, now)
+    }
+
+    /// Whether it takes no entries, because it needs a snapshot that does not get through.
+    pub(in crate::raft) fn lacks_snapshot(&self, now: Instant) -> bool {
+        self.snapshot_failed_at.is_some_and(|at| now.elapsed_since(at) < REFUSAL_LIFETIME)
     }
 
     pub(in crate::raft) fn is_silent(&self, now: Instant) -> bool {
@@ -67,6 +74,12 @@ impl PeerDiskSpace {
             _ => {}
         }
         heard.unanswered_since = None;
+    }
+
+    /// Notes how the sending of a snapshot to a member has ended.
+    pub(crate) fn snapshot_ended(&self, to: NodeId, is_installed: bool, now: Instant) {
+        let failed_at = (!is_installed).then_some(now);
+        self.members.lock().entry(to).or_default().snapshot_failed_at = failed_at;
     }
 
     /// Whether a member has refused entries so recently that it gets only heartbeats.

@@ -291,6 +291,7 @@ impl RaftNetwork<Engine> for FollowerLink {
         let reached = LogIndex(snapshot.meta.last_log_id.map_or(0, |id| id.index));
         let _sending = link.links.retention.sending(link.to, reached);
         let sent = snapshot_transfer::send(link, vote, snapshot, chunk_bytes, cancel).await;
+        link.links.room.snapshot_ended(link.to, sent.is_ok(), link.env().instant());
         if sent.is_err() {
             link.pause().await;
         }

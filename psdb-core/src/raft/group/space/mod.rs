@@ -6,7 +6,8 @@
 //! | yes, but its own disk is nearly full | hands its lead to a voter with space |
 //! | no | refuses growth, and tells the full voters to use their reserve for deletions |
 //!
-//! It learns who has disk space from the answers to all its messages.
+//! It learns who has disk space from the answers to all its messages. A voter whose snapshot fails,
+//! for example because the leader has no room for its file, does not count.
 //!
 //! Invariant: a follower without space holds no entries in the leader's log (`log::retention`),
 //! because the engine sees its refusals as failed messages.
@@ -93,8 +94,12 @@ impl Parts {
 
     /// Whether the voters that have disk space and answer can commit an entry.
     fn majority_has_room(&self, members: &Membership, has_room_here: bool) -> bool {
-        is_majority(members, |node| {
-            if *node == self.options.node { has_room_here } else { self.is_able(*node) }
+        let now = self.options.env.instant();
+        // A full leader hands over, and the next one may be able to send the snapshot.
+        let is_stuck = |node| has_room_here && self.links.room.of(node).lacks_snapshot(now);
+        is_majority(members, |&node| match node == self.options.node {
+            true => has_room_here,
+            false => self.is_able(node) && !is_stuck(node),
         })
     }
 
