@@ -532,6 +532,32 @@ def test_a_refusal_names_its_cause(films, function, message):
     assert YEARS == [1979]
 
 
+def test_a_text_with_its_own_comparison_is_not_compared_as_a_plain_one(films):
+    class Plain(str):
+        pass
+
+    class Folded(str):
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            return self.lower() == other.lower()
+
+    def equal(title):
+        return films.count(lambda f: f["title"] == title)
+
+    def among(title):
+        titles = [title]
+        return films.count(lambda f: f["title"] in titles)
+
+    for count in (equal, among):
+        # The translation of the first call must not serve the second.
+        assert count(Plain("Alien")) == 1
+        with pytest.raises(psdb.InvalidQuery, match="Folded has its own comparison"):
+            count(Folded("ALIEN"))
+    start = Folded("Alie")
+    assert films.count(lambda f: f["title"].startswith(start)) == 1
+
+
 def test_a_value_with_a_cycle_is_refused(films):
     cycle = []
     cycle.append(cycle)

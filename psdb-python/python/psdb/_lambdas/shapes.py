@@ -160,7 +160,21 @@ def key_of(value: Any) -> object:
         return cls, value
     if cls in _FLAT and (classes := frozenset(map(type, value))) <= SCALARS:
         return cls, classes
-    return _NAMED.get(id(value)) or of_value(value)
+    return _NAMED.get(id(value)) or (of_value(value), own_comparer(value))
+
+
+def own_comparer(value: Any) -> type | None:
+    """Returns the class of a text or number, also among items, that the user's methods compare."""
+    items = value if isinstance(value, list | tuple | Set | Mapping) else (value,)
+    return next(filter(_has_own_comparison, set(map(type, items))), None)
+
+
+def _has_own_comparison(cls: type) -> bool:
+    if cls in SCALARS or not issubclass(cls, str | int | float):
+        return False
+    is_known = issubclass(cls, Enum) or is_a(cls, "numpy", "generic")
+    names = ("__eq__", "__ne__", "__lt__", "__le__", "__gt__", "__ge__", "__contains__")
+    return not is_known and is_own_method(cls, *names)
 
 
 def of_value(value: Any) -> Shape:

@@ -549,12 +549,18 @@ class Writer(FieldReader):
     def _compare(self, node: ast.Compare) -> Term:
         conditions: list[str] = []
         with self._scope():
-            left = self._term(node.left)
+            left = self._compared(node.left)
             for operator, operand in zip(node.ops, node.comparators, strict=True):
-                right = self._term(operand)
+                right = self._compared(operand)
                 conditions += compare(left, _SYMBOLS[type(operator)], right, node in self._required)
                 left, self._is_conditional = right, True
         return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
+
+    def _compared(self, node: ast.expr) -> Term:
+        if isinstance(node, Outside) and (cls := shapes.own_comparer(self._value(node))):
+            advice = "convert it to a plain str, int or float before the query"
+            raise _Placed(f"{node.label}: {cls.__name__} has its own comparison; {advice}")
+        return self._term(node)
 
     def _operands(self, node: ast.BoolOp, translate: Callable[[ast.expr], Term]) -> list[Term]:
         """The operands of `and` or `or`, without those that outside values exclude."""
