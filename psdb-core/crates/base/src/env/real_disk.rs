@@ -316,9 +316,9 @@ struct RealFile {
     counters: Arc<Counters>,
     /// Whether its last sync has waited for the disk.
     has_waited: AtomicBool,
-    /// The first path that it was asked for, and that path within the held directory. The log asks
-    /// after each sync.
-    name: OnceLock<(PathBuf, Option<PathBuf>)>,
+    /// The first path that it was asked for, and this file under that name in the held directory.
+    /// The log asks after each sync.
+    name: OnceLock<(PathBuf, Option<NamedFile>)>,
 }
 
 impl File for RealFile {
@@ -359,8 +359,9 @@ impl File for RealFile {
     fn has_lost_name(&self, path: &Path) -> bool {
         before_io();
         let Some(held) = &self.held else { return false };
-        let name_of = |path: &Path| path.strip_prefix(&held.path).ok().map(Path::to_owned);
-        let has_lost = |name: &PathBuf| held.directory.has_lost_open(name, &self.file);
+        let name_of =
+            |path: &Path| NamedFile::of_open(path.strip_prefix(&held.path).ok()?, &self.file).ok();
+        let has_lost = |file: &NamedFile| held.directory.has_lost(file);
         match self.name.get_or_init(|| (path.to_owned(), name_of(path))) {
             (known, name) if known.as_os_str() == path.as_os_str() => name.iter().any(has_lost),
             _ => name_of(path).iter().any(has_lost),

@@ -45,8 +45,16 @@ const HANDLES: u64 = 1 << 24;
 /// The directory in which relative paths begin.
 pub(in crate::env) struct Directory(PathBuf);
 
-/// A locked file. It cannot lose its name.
+/// An open file. Its name is not checked, since a locked file cannot lose it.
+#[derive(Debug)]
 pub(in crate::env) struct NamedFile;
+
+impl NamedFile {
+    #[expect(clippy::unnecessary_wraps, reason = "Unix needs it")]
+    pub(in crate::env) fn of_open(_name: &Path, _file: &File) -> io::Result<NamedFile> {
+        Ok(NamedFile)
+    }
+}
 
 #[expect(clippy::unused_self, clippy::unnecessary_wraps, reason = "Unix needs both")]
 impl Directory {
@@ -129,10 +137,6 @@ impl Directory {
     }
 
     pub(in crate::env) fn has_lost(&self, _file: &NamedFile) -> bool {
-        false
-    }
-
-    pub(in crate::env) fn has_lost_open(&self, _name: &Path, _file: &File) -> bool {
         false
     }
 }

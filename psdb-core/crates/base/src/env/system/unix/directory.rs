@@ -47,11 +47,19 @@ struct User {
 }
 
 /// A file, and the name that it had in its directory.
+#[derive(Debug)]
 pub(in crate::env) struct NamedFile {
     name: PathBuf,
     inode: Inode,
     /// While the file is open, no other gets its inode number.
-    _open: File,
+    _open: Option<File>,
+}
+
+impl NamedFile {
+    /// As [`Directory::named`], for a caller that keeps `file` open.
+    pub(in crate::env) fn of_open(name: &Path, file: &File) -> io::Result<NamedFile> {
+        Ok(NamedFile { name: name.to_owned(), inode: Inode::of(file)?, _open: None })
+    }
 }
 
 impl Directory {
@@ -152,24 +160,16 @@ impl Directory {
     pub(in crate::env) fn named(&self, name: &Path, file: &File) -> io::Result<NamedFile> {
         // A duplicate of the descriptor would keep the lock of the file.
         let open = self.open(name, OpenMode::Read)?;
-        Ok(NamedFile { name: name.to_owned(), inode: Inode::of(file)?, _open: open })
+        Ok(NamedFile { _open: Some(open), ..NamedFile::of_open(name, file)? })
     }
 
     /// Whether the file has lost its name, as far as the system says.
     pub(in crate::env) fn has_lost(&self, file: &NamedFile) -> bool {
-        self.lacks(&file.name, file.inode)
-    }
-
-    /// As [`Directory::has_lost`], for an open file that should have this name.
-    pub(in crate::env) fn has_lost_open(&self, name: &Path, file: &File) -> bool {
-        Inode::of(file).is_ok_and(|inode| self.lacks(name, inode))
-    }
-
-    fn lacks(&self, name: &Path, file: Inode) -> bool {
         use io::ErrorKind::{NotFound, StaleNetworkFileHandle};
 
+        let NamedFile { name, inode, .. } = file;
         match self.in_parent(name, |parent, name| Ok(Inode::at(parent, name, self.at_links())?)) {
-            Ok(found) => found != file,
+            Ok(found) => found != *inode,
             Err(error) => matches!(error.kind(), NotFound | StaleNetworkFileHandle),
         }
     }

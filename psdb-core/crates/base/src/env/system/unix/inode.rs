@@ -11,7 +11,7 @@ use rustix::fs::{AtFlags, Dev, Stat, fstat, statat};
 use rustix::io::Result;
 
 /// What tells a file from all others, for as long as it exists.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Inode {
     device: Dev,
     number: u64,
