@@ -164,6 +164,21 @@ impl EntryIndex {
         self.segments.0.values().map(|segment| segment.bytes).sum()
     }
 
+    /// The last of the `live` entries of a stream that is in a segment before `segment`.
+    pub(super) fn last_before(&self, stream: u64, live: Live, segment: u64) -> Option<u64> {
+        if self.segments.0.keys().next().is_none_or(|oldest| *oldest >= segment) {
+            return None;
+        }
+        let mut end = live.next;
+        for (first, run) in self.streams.get(&stream)?.range(..live.next).rev() {
+            if run.place.segment < segment {
+                return (end > live.first).then(|| end - 1);
+            }
+            end = *first;
+        }
+        None
+    }
+
     /// The runs in `segment`: stream, first index, offset of the batch.
     pub(super) fn in_segment(&self, segment: u64) -> impl Iterator<Item = (u64, u64, u64)> {
         self.streams.iter().flat_map(move |(stream, runs)| {
@@ -179,7 +194,12 @@ impl SegmentUses {
     fn add(&mut self, first: u64, run: Run, runs: &mut Runs) {
         let segment = self.0.entry(run.place.segment).or_default();
         segment.bytes += run.bytes;
-        match runs.range_mut(..first).next_back() {
+        // Most runs are appended, and these need no search.
+        let before = match runs.iter_mut().next_back() {
+            Some((last, _)) if *last >= first => runs.range_mut(..first).next_back(),
+            last => last,
+        };
+        match before {
             Some((_, before)) if before.place == run.place => before.bytes += run.bytes,
             _ => {
                 segment.runs += 1;

@@ -282,13 +282,11 @@ impl Streams {
     /// of these entries.
     pub(super) fn holders(&self, limit: usize) -> SortedMap<u64, u64> {
         let surplus = self.segments.len().saturating_sub(limit.max(1));
-        let segments = self.segments.iter().take(surplus);
-        let mut holders = SortedMap::new();
-        for (stream, _, entries) in segments.flat_map(|segment| self.live_in(segment.number)) {
-            let last: &mut u64 = holders.entry(stream).or_default();
-            *last = (entries.end - 1).max(*last);
-        }
-        holders
+        let first_kept = self.segments.get(surplus).map_or(0, |segment| segment.number);
+        let holders = self.states.iter().filter_map(|(stream, state)| {
+            Some((*stream, self.entry_index.last_before(*stream, state.bounds.live?, first_kept)?))
+        });
+        holders.collect()
     }
 }
 
@@ -329,6 +327,20 @@ mod tests {
         bounds.admit(&append(0)).unwrap();
         bounds.admit(&purge(u64::MAX)).unwrap_err();
         assert_eq!(bounds, Bounds { live: Some(Live { first: 0, next: 1 }), floor: None });
+    }
+
+    #[test]
+    fn a_repeated_entry_no_longer_holds_its_old_segment() {
+        let mut streams = Streams::default();
+        streams.begin_segment(1);
+        (0..4).for_each(|index| streams.apply(&append(index)).unwrap());
+        streams.begin_segment(2);
+        streams.apply(&append(4)).unwrap();
+
+        for (repeated, last_old) in [(0, Some(3)), (3, Some(2)), (2, Some(1)), (1, None)] {
+            streams.repeat(1, repeated, 1).unwrap();
+            assert_eq!(streams.holders(1).get(&1).copied(), last_old, "after {repeated}");
+        }
     }
 
     #[test]
