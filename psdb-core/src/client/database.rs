@@ -651,8 +651,13 @@ impl Database {
         &'a self,
         ids: &'a [DocumentId],
     ) -> BoxFuture<'a, Result<Vec<Option<EncodedDocument>>>> {
+        if let Err(invalid) = ids.iter().try_for_each(|id| validate_document_id(id.as_str())) {
+            return Box::pin(std::future::ready(Err(invalid)));
+        }
+        if let Some(transaction) = self.transaction() {
+            return transaction.get(self, ids);
+        }
         Box::pin(async move {
-            ids.iter().try_for_each(|id| validate_document_id(id.as_str()))?;
             if !matches!(self.scope, Scope::Snapshot(_)) {
                 let get = |database: Database, transaction: Transaction| async move {
                     transaction.get(&database, ids).await

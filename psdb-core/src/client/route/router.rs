@@ -431,12 +431,12 @@ impl RouterCore {
         name: &'a str,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Arc<Route>>> {
-        Box::pin(async move {
-            let route = self.route(name, deadline).await?;
-            if self.env.instant().elapsed_since(route.fetched_at) < MAX_ROUTE_AGE {
-                return Ok(route);
-            }
+        let Some(route) = self.cache.route(name) else { return self.fetch_route(name, deadline) };
+        if self.env.instant().elapsed_since(route.fetched_at) < MAX_ROUTE_AGE {
+            return Box::pin(std::future::ready(Ok(route)));
+        }
 
+        Box::pin(async move {
             let request = calls::GetDatabase { name: name.to_owned() };
             let asking = self.ask_masters(request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
             Ok(match asking.await {

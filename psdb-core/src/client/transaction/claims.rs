@@ -47,7 +47,8 @@ impl Transaction {
                 let own = state.writes.keys().filter(|(database, _)| *database == route.info.id);
                 own.map(|(_, id)| id.clone()).collect()
             };
-            if let Some((_, refusal)) = self.take(route, self.gains(route, &written)).await?.pop() {
+            let taking = Box::pin(self.take(route, self.gains(route, &written)));
+            if let Some((_, refusal)) = taking.await?.pop() {
                 return Err(refusal);
             }
         }

@@ -127,7 +127,7 @@ impl Transaction {
         let id =
             u128::from(router.env().random_u64()) << 64 | u128::from(router.env().random_u64());
         let receipt = match name {
-            Some(name) => Some((name.home(&router, deadline).await?, name.receipt(note))),
+            Some(name) => Some((Box::pin(name.home(&router, deadline)).await?, name.receipt(note))),
             None => None,
         };
 

@@ -156,22 +156,29 @@ impl Transaction {
         editing: Editing,
     ) -> BoxFuture<'a, Result<Option<Changed>>> {
         Box::pin(async move {
+            // No other call may take the document between its search and its change.
+            let (in_turn, _turn) = self.long_turn().await?;
             let id = match &editing.change.target {
                 Target::Id(id) => id.clone(),
                 Target::First { filter, order, .. } => {
                     let filter = filter.as_deref().unwrap_or("lambda d: True");
+                    let database = database.within(&in_turn);
                     let first = database.first_match(filter, order.as_ref(), &editing.bindings);
-                    let Some(first) = first.await? else { return Ok(None) };
+                    let Some(first) = Box::pin(first).await? else { return Ok(None) };
+                    self.check_open()?;
                     first.id().clone()
                 }
             };
 
-            let _turn = self.turn().await?;
             let route = self.route(database).await?;
-            let stored = self.documents((&route, route.info.id), std::slice::from_ref(&id)).await?;
+            let key = (route.info.id, id);
+            let known = self.0.state.lock().get(&key).cloned();
+            let stored = match known {
+                Some(known) => known,
+                None => in_turn.get(database, std::slice::from_ref(&key.1)).await?.pop().flatten(),
+            };
             let returned = editing.change.returned;
-            let found = vec![(id, stored.into_iter().next().flatten())];
-            let planned = self.plan(editing, found).await?.pop();
+            let planned = self.plan(editing, vec![(key.1, stored)]).await?.pop();
             let planned = planned.ok_or_else(|| Error::unexpected_response("the client"))??;
 
             let old = planned.old.clone();

@@ -121,15 +121,17 @@ impl Database {
         editing: &(dyn Fn() -> Editing + Sync),
         result: impl FnOnce(Option<Changed>) -> Result<T>,
     ) -> Result<T> {
-        if self.transaction().is_none() {
-            match plain.await {
-                Err(error) if error.is_unclaimed() => {}
-                done => return done,
-            }
+        if let Some(transaction) = self.transaction() {
+            return result(transaction.change(self, editing()).await?);
+        }
+        match plain.await {
+            Err(error) if error.is_unclaimed() => {}
+            done => return done,
         }
         result(self.change_atomically(call, editing).await?)
     }
 
+    /// Makes a change in a transaction of its own.
     #[inline(never)]
     fn change_atomically<'a>(
         &'a self,
@@ -142,7 +144,6 @@ impl Database {
         Box::pin(async move {
             let mut changed = self.write_atomically(call, Some([0; 2]), change).await?;
             if let Some(Changed { document: Some(document), .. }) = &mut changed
-                && self.transaction().is_none()
                 && editing().change.returned == Returned::New
                 && let Some(stored) = self.as_committed(document).await
             {
