@@ -16,6 +16,7 @@
 //! | `directory` | the locks and the socket in the directory |
 //! | `route` | the transport of the client |
 //! | `server`, `connection` | the two ends of the socket |
+//! | `read_by_id` | the server's fast path for one document |
 //! | `frame` | what they send |
 //! | `socket`, `spin` | how they send it, and wait for it |
 //!
@@ -34,6 +35,8 @@ mod frame;
 mod member;
 #[cfg(unix)]
 mod place;
+#[cfg(unix)]
+mod read_by_id;
 #[cfg(unix)]
 mod route;
 #[cfg(unix)]

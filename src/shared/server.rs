@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 
 use super::directory::may_join;
 use super::frame::{self, Greeting, ReplyFrame};
+use super::read_by_id::reply_at_once;
 use super::socket::{self, FrameReader, FrameWriter};
 use super::spinner::Spinner;
 use crate::proto::internal::{self as proto, reply};
@@ -163,10 +164,13 @@ async fn handle(cluster: &dyn Transport, message: proto::Message) -> reply::Resu
         proto::Service::Shard => Service::Shard,
         _ => return reply::Result::Refused("the message is not a request of a client".into()),
     };
-    let to = Address::from(message.to);
+    let to = message.to;
     let timeout = Duration::from_millis(message.timeout_millis.into());
     let message = Message { service, group: GroupId(message.group), timeout, body: message.body };
-    match cluster.call(&to, message).await {
+    if let Some(body) = reply_at_once(cluster, &message) {
+        return reply::Result::Body(body);
+    }
+    match cluster.call(&Address::from(to), message).await {
         Ok(body) => reply::Result::Body(body),
         Err(psdb_core::transport::TransportError::NotSent { reason, .. }) => {
             reply::Result::Refused(reason)

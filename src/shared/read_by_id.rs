@@ -1,0 +1,76 @@
+//! Answers another process's read of one document in the way that the owner reads it itself.
+//!
+//! Invariant: the reply is the one that the worker would send. Every other request, and every read
+//! that has to wait or fails, stays a message.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use psdb_core::DatabaseId;
+use psdb_core::protocol::{
+    Framed as _, Reply, RequestOptions, ShardEnvelope, ShardRequest, ShardResponse, kind_of_request,
+};
+use psdb_core::transport::{Message, Service, Transport};
+
+/// Keeps other requests from being decoded twice.
+static KIND_OF_GET: LazyLock<Option<u8>> = LazyLock::new(|| {
+    kind_of_request(&ShardRequest::Get { database: DatabaseId(0), ids: Vec::new() }.to_frame())
+});
+
+/// The reply to `message`, if that is a plain read by id and [`Transport::get_at_once`] answers it.
+pub(super) fn reply_at_once(cluster: &dyn Transport, message: &Message) -> Option<Bytes> {
+    if message.service != Service::Shard || kind_of_request(&message.body) != *KIND_OF_GET {
+        return None;
+    }
+    let ShardEnvelope { request, options } = ShardEnvelope::from_frame(&message.body).ok()?;
+    let ShardRequest::Get { database, ids } = request else { return None };
+    if ids.len() != 1 || options != RequestOptions::default() {
+        return None;
+    }
+
+    let found = cluster.get_at_once(message.group.shard()?, database, &ids[0])?;
+    Some(Reply::Done(ShardResponse::Documents(vec![found])).to_frame())
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a reply has the bytes of the worker's, and which requests get none.
+
+    use std::time::Duration;
+
+    use psdb_core::{Address, Cluster, GroupId};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_plain_read_is_answered_and_as_the_worker_would() {
+        let cluster = Cluster::memory().await.unwrap();
+        let films = cluster.client().create_database("films").await.unwrap();
+        let shard = films.insert_one(&serde_json::json!({"_id": "alien"})).await.unwrap().shard;
+        let database = cluster.client().list_databases().await.unwrap()[0].info.id;
+        let transport = cluster.transport("client");
+        let get = |database, ids: &[&str], max_age| {
+            let ids = ids.iter().map(|id| (*id).into()).collect();
+            let mut envelope = ShardEnvelope::from(ShardRequest::Get { database, ids });
+            envelope.options.max_age = max_age;
+            let (group, timeout) = (GroupId::of_shard(shard), Duration::from_secs(30));
+            Message { service: Service::Shard, group, timeout, body: envelope.to_frame() }
+        };
+
+        for id in ["alien", "missing"] {
+            let message = get(database, &[id], None);
+            let reply = reply_at_once(&*transport, &message).unwrap();
+            let worker = Address::from(Address::EMBEDDED);
+            assert_eq!(reply, transport.call(&worker, message).await.unwrap());
+        }
+        for message in [
+            get(database, &[], None),
+            get(database, &["alien", "missing"], None),
+            get(database, &["alien"], Some(Duration::ZERO)),
+            get(DatabaseId(database.0 + 1), &["alien"], None),
+            Message { service: Service::Master, ..get(database, &["alien"], None) },
+        ] {
+            assert_eq!(reply_at_once(&*transport, &message), None);
+        }
+    }
+}
