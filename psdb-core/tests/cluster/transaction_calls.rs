@@ -184,3 +184,29 @@ async fn a_plain_call_whose_transaction_is_late_can_be_tried_again() {
     let late = items.upsert_by("u", &json!({"u": 1})).await.unwrap_err();
     assert_eq!((late.outcome(), late.is_retryable()), (Outcome::NotApplied, true), "{late}");
 }
+
+/// The messages that end a transaction can arrive after the commit of the next one.
+#[tokio::test(start_paused = true)]
+async fn a_transaction_does_not_conflict_with_what_its_client_has_read_before() {
+    let cluster =
+        Cluster::builder().masters(1).workers(1).replicas(1).seed(1).start().await.unwrap();
+    let client = cluster.client();
+    let plain = client.create_database("items").shards(4).await.unwrap();
+    let ids: Vec<DocumentId> = (0..8).map(|k| format!("k{k}").into()).collect();
+    plain.insert_all(ids.iter().map(|id| json!({"_id": id.as_str(), "n": 0}))).await.unwrap();
+    cluster.delay(Duration::from_millis(20));
+
+    for round in 0..20 {
+        let (reader, writer) = (client.begin(), client.begin());
+        if round % 2 == 0 {
+            plain.within(&reader).get_many(&ids).await.unwrap();
+        } else {
+            counts(&plain.within(&reader)).await;
+        }
+        plain.within(&reader).update_one(&ids[0], COUNT_UP).await.unwrap();
+        plain.within(&writer).update_one(&ids[1], COUNT_UP).await.unwrap();
+        reader.commit().await.unwrap();
+        assert_eq!(writer.commit().await, Ok(()), "round {round}");
+    }
+    assert_eq!(counts(&plain).await, [20, 20, 0, 0, 0, 0, 0, 0]);
+}

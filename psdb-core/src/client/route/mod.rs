@@ -16,6 +16,7 @@ mod notice;
 pub(super) mod options;
 pub(super) mod query_handle;
 mod queue;
+pub(super) mod read_locks;
 pub(super) mod reader_memory;
 mod reader_starts;
 pub(super) mod receipt;

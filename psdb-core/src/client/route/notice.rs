@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::read_locks::ReadLock;
 use super::router::Router;
 use crate::protocol::{ShardEnvelope, TransactionRequest};
 use crate::types::{Address, ShardId};
@@ -13,6 +14,18 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl Router {
     /// Sends a notice to the replica `at`, or else to the leader.
     pub(crate) fn notify(&self, shard: ShardId, at: Option<Address>, request: TransactionRequest) {
+        self.notify_ending(shard, at, request, None);
+    }
+
+    /// As [`Router::notify`], for a notice that ends `lock`.
+    pub(crate) fn notify_ending(
+        &self,
+        shard: ShardId,
+        at: Option<Address>,
+        request: TransactionRequest,
+        lock: Option<ReadLock>,
+    ) {
+        let ending = lock.map(|lock| self.read_locks.add(lock));
         let (core, request) = (self.core(), ShardEnvelope::from(request));
         let send = async move {
             let deadline = core.deadline(TIMEOUT);
@@ -20,6 +33,7 @@ impl Router {
                 Some(at) => core.ask_replica(shard, &at, &request, deadline).await,
                 None => core.ask(shard, &request, deadline).await.map(|it| it.response),
             };
+            drop(ending);
         };
         if let Some(task) = self.env().try_spawn(send) {
             task.detach();

@@ -27,6 +27,7 @@ use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::majority::MajorityPause;
 use super::map_cache::{MapCache, Route};
 use super::options::ClientOptions;
+use super::read_locks::EndingReadLocks;
 use super::reader_memory::ReaderMemory;
 use super::reader_starts::ReaderStarts;
 use super::session::Session;
@@ -81,6 +82,7 @@ pub(crate) struct RouterCore {
     programs: Programs,
     pub(crate) combiners: Combiners,
     pub(super) polls: SharedPolls,
+    pub(crate) read_locks: EndingReadLocks,
     pub(crate) reader_memory: ReaderMemory,
     pub(crate) reader_starts: ReaderStarts,
     pub(crate) snapshots: SnapshotRounds,
@@ -176,6 +178,7 @@ impl RouterCore {
             levels: Levels::default(),
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
+            read_locks: EndingReadLocks::default(),
             reader_memory: ReaderMemory::default(),
             reader_starts: ReaderStarts::default(),
             snapshots: SnapshotRounds::default(),

@@ -16,6 +16,7 @@ use futures_util::future::{join_all, try_join_all};
 
 use super::state::{End, State};
 use super::{Name, Transaction};
+use crate::client::route::read_locks::ReadLock;
 use crate::client::route::router::Router;
 use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
@@ -132,6 +133,7 @@ impl Transaction {
         };
 
         let mut parts = parts_of(&mut self.0.state.lock(), id, receipt);
+        router.read_locks.wait(router.env(), &parts, PATIENCE.min(self.0.client.timeout / 2)).await;
         if parts.len() > 1 {
             // A shard that has given up waiting for an earlier transaction refuses older positions.
             let unread = parts.iter().filter(|(_, part)| part.seen.reads.is_empty());
@@ -218,6 +220,7 @@ impl PrepareRound {
         let shards: Vec<ShardId> = parts.keys().copied().collect();
         let patience = parts.values().next().map_or(Duration::ZERO, |part| part.patience);
         let late = self.router.deadline(patience + LATE_AFTER);
+        let locks: Vec<_> = parts.iter().map(|(shard, part)| ReadLock::of(*shard, part)).collect();
         let votes = join_all(parts.into_iter().map(|(shard, part)| self.vote(shard, part))).await;
 
         let is_no = |vote: &Result<FeedOrder>| matches!(vote, Err(no) if no.outcome() == Outcome::NotApplied);
@@ -230,12 +233,12 @@ impl PrepareRound {
                     order.join(*shard, proposed);
                 }
             }
-            for (shard, _) in shards.iter().zip(&votes).filter(|(_, vote)| !is_no(vote)) {
-                self.router.notify(
-                    *shard,
-                    None,
-                    TransactionRequest::Finish { id: self.id, commits, order: order.clone() },
-                );
+            for ((shard, lock), _) in
+                shards.iter().zip(locks).zip(&votes).filter(|(_, vote)| !is_no(vote))
+            {
+                let finish =
+                    TransactionRequest::Finish { id: self.id, commits, order: order.clone() };
+                self.router.notify_ending(*shard, None, finish, lock);
             }
         }
 
