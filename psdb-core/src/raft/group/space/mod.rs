@@ -97,9 +97,12 @@ impl Parts {
         let now = self.options.env.instant();
         // A full leader hands over, and the next one may be able to send the snapshot.
         let is_stuck = |node| has_room_here && self.links.room.of(node).lacks_snapshot(now);
-        is_majority(members, |&node| match node == self.options.node {
-            true => has_room_here,
-            false => self.is_able(node) && !is_stuck(node),
+        is_majority(members, |&node| {
+            if node == self.options.node {
+                has_room_here
+            } else {
+                self.is_able(node) && !is_stuck(node)
+            }
         })
     }
 
