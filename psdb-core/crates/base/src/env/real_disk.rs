@@ -363,7 +363,7 @@ impl File for RealFile {
             |path: &Path| NamedFile::of_open(path.strip_prefix(&held.path).ok()?, &self.file).ok();
         let has_lost = |file: &NamedFile| held.directory.has_lost(file);
         match self.name.get_or_init(|| (path.to_owned(), name_of(path))) {
-            (known, name) if known.as_os_str() == path.as_os_str() => name.iter().any(has_lost),
+            (known, Some(file)) if known.as_os_str() == path.as_os_str() => has_lost(file),
             _ => name_of(path).iter().any(has_lost),
         }
     }
