@@ -2,7 +2,7 @@
 //!
 //! A commit returns before its shards have heard the outcome. Until then they lock what it has
 //! read, and vote no on any transaction that writes it. A read waits only for written documents.
-//! So the next commit of the same client waits here, or it could conflict with no other writer.
+//! So the next commit of the same client waits here. Otherwise a client could conflict with itself.
 //!
 //! Invariant: a commit waits only for transactions that had ended before, so there is no deadlock.
 
