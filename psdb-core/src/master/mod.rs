@@ -517,6 +517,8 @@ async fn run_ticks(core: Arc<Core>) {
             core.mover.step_down();
             core.note_cluster().await;
         }
+        // A master's reserve does not grow with its log, but a start may have used it.
+        core.directory.grow_reserve(0).await;
         // The next tick comes early when a worker has joined, since the cluster may wait for it.
         let _elapsed = core.env.timeout(core.options.tick, core.worker_joined.notified()).await;
     }

@@ -4,9 +4,10 @@
 //! with replicas.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
+use psdb_core::env::{Disk, Env, File, OpenMode, SimDisk, random};
 use psdb_core::raft::RaftConfig;
 use psdb_core::{Cluster, Code, Error, Outcome};
 use serde_json::json;
@@ -109,12 +110,73 @@ async fn room_is_kept_for_pages_that_are_not_written_yet() {
     assert_eq!(notes.count_all().await.expect("reads").count, 200);
 }
 
+/// Lets another file take all free bytes. Returns that file.
+fn fill(disk: &SimDisk) -> Arc<dyn File> {
+    let free_bytes = || disk.space(Path::new("/")).expect("has a size").free_bytes;
+    let others = disk.open(Path::new("/others"), OpenMode::Create).expect("creates");
+    let end = others.len().expect("has a length");
+    others.write_at(&vec![1; free_bytes() as usize], end).expect("there is room for it");
+    assert_eq!(free_bytes(), 0);
+    others
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_starts_each_time_that_its_disk_is_full() {
+    let builder = Cluster::builder().masters(1).workers(1).shards(1).seed(15);
+    let cluster = builder.start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    notes.insert_json("{}").await.expect("inserts");
+
+    for node in ["master-1", "worker-1"] {
+        let disk = limit_disk(&cluster, node, CAPACITY).await;
+        let directory = Path::new("/psdb").join(node);
+        cluster.crash(node).await.expect("crashes");
+        cluster.restart(node).await.expect("starts, and reserves space");
+        for round in 0..3 {
+            // A simulated crash is a power loss, and the node does not sync its reserve.
+            let reserve = disk.open(&directory.join("kept"), OpenMode::Write).expect("it is there");
+            assert_eq!(reserve.len().expect("has a length"), 1 << 20);
+            reserve.sync().and_then(|()| disk.sync_dir(&directory)).expect("syncs");
+            drop(reserve);
+            cluster.crash(node).await.expect("crashes");
+
+            let others = fill(&disk);
+            cluster.restart(node).await.unwrap_or_else(|error| panic!("{node}, {round}: {error}"));
+            others.set_len(0).expect("makes room");
+            cluster.env().sleep(Duration::from_secs(5)).await;
+            assert_eq!(notes.count_all().await.expect("counts").count, 1);
+        }
+    }
+}
+
+/// In the second round, the other file has taken the room of the reserve too.
+#[tokio::test(start_paused = true)]
+async fn a_closed_database_is_read_without_its_reserve_and_gets_it_back() {
+    let disk = SimDisk::with_seed(16);
+    disk.set_capacity(Some(CAPACITY));
+    let env = Env::simulated(16, disk.clone());
+    let cluster = Cluster::open_in(env.clone(), "/d").await.expect("opens");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    notes.insert_json("{}").await.expect("inserts");
+    cluster.close().await.expect("closes");
+
+    for gets_room in [false, true] {
+        let others = fill(&disk);
+        let cluster = Cluster::open_in(env.clone(), "/d").await.expect("opens");
+        assert_eq!(cluster.client().database("notes").count_all().await.expect("counts").count, 1);
+        if gets_room {
+            others.set_len(0).expect("makes room");
+        }
+        cluster.close().await.expect("closes");
+        assert_eq!(disk.exists(Path::new("/d/kept")), gets_room);
+    }
+}
+
 /// Other files fill the disk to the last byte. The database can still be opened, so that the user
 /// can delete documents.
 #[tokio::test(start_paused = true)]
 async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
     let disk = SimDisk::with_seed(14);
-    let root = Path::new("/");
     disk.set_capacity(Some(CAPACITY));
     let env = Env::simulated(14, disk.clone());
     random::seed_thread(14);
@@ -128,11 +190,7 @@ async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
     }
     cluster.close().await.expect("closes");
 
-    let others = disk.open(&root.join("others"), OpenMode::Create).expect("creates");
-    let free_bytes = disk.space(root).expect("has a size").free_bytes;
-    others.write_at(&vec![1; free_bytes as usize], 0).expect("there is room for it");
-    assert_eq!(disk.space(root).expect("has a size").free_bytes, 0);
-
+    fill(&disk);
     for round in 0..5 {
         let opened = Cluster::open_in(env.clone(), "/d").await;
         let cluster = opened.unwrap_or_else(|error| panic!("round {round}: {error}"));

@@ -105,7 +105,7 @@ pub struct Directory {
     lock: Arc<Mutex<Option<Box<dyn Send + Sync>>, rank::DirectoryLock>>,
     /// Held while a note is written, since a master and a worker may share the directory.
     write_lock: Arc<tokio::sync::Mutex<()>>,
-    /// After how many bytes of log the reserve may have to grow; `u64::MAX` when it is complete.
+    /// After how many bytes of log the reserve may have to grow; see [`Reserve::due`].
     reserve_due: Arc<AtomicU64>,
 }
 
@@ -118,6 +118,27 @@ pub enum DirectoryKind {
     /// An embedded database. It reserves half as much as its data take, until the reserve is
     /// complete. See [`Directory::grow_reserve`].
     Embedded,
+}
+
+/// The state of the reserved space.
+#[derive(Clone, Copy)]
+enum Reserve {
+    /// The disk had no room for it.
+    Missing,
+    /// It is enough for the present data.
+    Growing,
+    Complete,
+}
+
+impl Reserve {
+    /// After how many bytes of log it is looked at again. A disk can get room without any write.
+    fn due(self, logged_bytes: u64) -> u64 {
+        match self {
+            Reserve::Missing => 0,
+            Reserve::Growing => logged_bytes + RESERVE_STEP_BYTES,
+            Reserve::Complete => u64::MAX,
+        }
+    }
 }
 
 impl Directory {
@@ -142,7 +163,7 @@ impl Directory {
     ) -> Result<Directory> {
         let env = &hold_directory(env, path).await?;
         let deadline = env.instant() + LOCK_TIMEOUT;
-        let ((lock, identity), is_complete) = loop {
+        let ((lock, identity), reserve) = loop {
             let task_env = env.clone();
             let place = path.to_owned();
             let name = node.to_owned();
@@ -167,7 +188,7 @@ impl Directory {
             identity: Arc::new(Mutex::new(identity)),
             lock: Arc::new(Mutex::new(Some(lock))),
             write_lock: Arc::default(),
-            reserve_due: Arc::new(AtomicU64::new(next_growth(is_complete, 0))),
+            reserve_due: Arc::new(AtomicU64::new(reserve.due(0))),
         })
     }
 
@@ -178,7 +199,7 @@ impl Directory {
     }
 
     /// Lets the reserve follow the data, now that the log has written `logged_bytes` since the
-    /// start. Most calls do nothing.
+    /// start, and renews one that a start has used. Most calls do nothing.
     #[doc(hidden)]
     pub async fn grow_reserve(&self, logged_bytes: u64) {
         if logged_bytes < self.reserve_due.load(Ordering::Relaxed) {
@@ -186,9 +207,9 @@ impl Directory {
         }
         let env = self.env.clone();
         let path = self.path.clone();
-        let reserve = move || reserve_space(&env, &path, DirectoryKind::Embedded);
-        let is_complete = self.env.blocking(reserve).await;
-        self.reserve_due.store(next_growth(is_complete, logged_bytes), Ordering::Relaxed);
+        let kind = self.kind;
+        let reserve = self.env.blocking(move || reserve_space(&env, &path, kind)).await;
+        self.reserve_due.store(reserve.due(logged_bytes), Ordering::Relaxed);
     }
 
     /// The node and the cluster that the directory belongs to.
@@ -362,9 +383,10 @@ fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opene
         },
     };
 
-    // On a full disk the identity is still written, because that frees the reserved space.
-    let is_open_again = kind == DirectoryKind::Embedded && identity.cluster.is_some();
-    if is_open_again && !is_exhausted(&**disk, path) {
+    if kind == DirectoryKind::Embedded && identity.cluster.is_some() {
+        if is_exhausted(&**disk, path) {
+            make_room(&**disk, path).map_err(|error| failed("make room in", path, &error))?;
+        }
         return Ok((lock, identity));
     }
     identity.incarnation += 1;
@@ -436,7 +458,12 @@ fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()>
             written => return written,
         }
     }
+    make_room(disk, path)?;
+    write(env, path, IDENTITY, &bytes)
+}
 
+/// Frees the reserved space, and what interrupted writes have left.
+fn make_room(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     tracing::warn!(target: LOG_TARGET,
         path = %path.display(),
         "the disk is full: the space reserved for a start is used; make room on the disk"
@@ -448,10 +475,7 @@ fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()>
         }
     }
     let reserve = path.join(START_RESERVE);
-    if disk.exists(&reserve) {
-        disk.remove(&reserve)?;
-    }
-    write(env, path, IDENTITY, &bytes)
+    if disk.exists(&reserve) { disk.remove(&reserve) } else { Ok(()) }
 }
 
 /// Whether a start needs the reserved space.
@@ -461,14 +485,14 @@ fn is_exhausted(disk: &dyn Disk, path: &Path) -> bool {
 
 /// Reserves some space, so that the directory can be opened and documents can be deleted after the
 /// disk has become full. Reserves nothing on a disk that has little space left, since it is needed
-/// for other things then. Returns whether the reserve never has to grow.
-fn reserve_space(env: &Env, path: &Path, kind: DirectoryKind) -> bool {
+/// for other things then.
+fn reserve_space(env: &Env, path: &Path, kind: DirectoryKind) -> Reserve {
     let disk = &**env.disk();
     let reserve = path.join(START_RESERVE);
     let is_endless = disk.space(path).is_ok_and(|space| space.total_bytes == u64::MAX);
     let present = file_bytes(disk, &reserve);
     if is_endless || present >= START_RESERVE_BYTES {
-        return true;
+        return Reserve::Complete;
     }
 
     let wanted = match kind {
@@ -478,7 +502,10 @@ fn reserve_space(env: &Env, path: &Path, kind: DirectoryKind) -> bool {
             START_RESERVE_BYTES.min(steps * RESERVE_STEP_BYTES)
         }
     };
-    if present < wanted && !is_scarce(disk, path, wanted) {
+    if present < wanted {
+        if is_scarce(disk, path, wanted) {
+            return Reserve::Missing;
+        }
         // Not synced: a power loss may leave a shorter file, which does no other harm.
         let mode = if present == 0 { OpenMode::Create } else { OpenMode::Write };
         let filled =
@@ -489,14 +516,10 @@ fn reserve_space(env: &Env, path: &Path, kind: DirectoryKind) -> bool {
                 %error,
                 "could not reserve space for a start on a full disk"
             );
+            return Reserve::Missing;
         }
     }
-    wanted == START_RESERVE_BYTES
-}
-
-/// After how many bytes of log a reserve is looked at again.
-fn next_growth(is_complete: bool, logged_bytes: u64) -> u64 {
-    if is_complete { u64::MAX } else { logged_bytes + RESERVE_STEP_BYTES }
+    if wanted == START_RESERVE_BYTES { Reserve::Complete } else { Reserve::Growing }
 }
 
 /// The size of the log and the page files, as far as it can be found out.
