@@ -168,6 +168,11 @@ impl Clone for Page {
     fn clone(&self) -> Page {
         Page { bytes: self.bytes.clone(), hints: None }
     }
+
+    fn clone_from(&mut self, source: &Page) {
+        self.bytes.copy_from_slice(&source.bytes[..]);
+        self.hints = None;
+    }
 }
 
 impl Page {

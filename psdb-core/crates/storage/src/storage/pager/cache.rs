@@ -15,7 +15,7 @@
 //!    pages that no snapshot sees. Otherwise it replaces a page by one with the same content.
 //!
 //! The budget does not count pages that readers still hold after they were dropped here. A reader
-//! holds one page at a time.
+//! holds one page at a time. Nor does it count the few spare pages of each store.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -356,21 +356,21 @@ impl PageCache {
         self.evict(&mut shard);
     }
 
-    /// Drops a page whose place in the file is free.
-    pub(super) fn discard(&self, key: Key) {
-        self.drop_if(key, |_| true);
+    /// Removes a page whose place in the file is free, and returns it.
+    pub(super) fn discard(&self, key: Key) -> Option<Arc<Page>> {
+        self.remove_if(key, |_| true)
     }
 
     /// Evicts a page now, unless it is dirty.
     pub(super) fn evict_page(&self, key: Key) {
-        self.drop_if(key, |frame| !frame.is_dirty);
+        self.remove_if(key, |frame| !frame.is_dirty);
     }
 
-    fn drop_if(&self, key: Key, may_go: fn(&Frame) -> bool) {
+    fn remove_if(&self, key: Key, may_go: fn(&Frame) -> bool) -> Option<Arc<Page>> {
         let mut shard = self.shard(key).write();
-        let Entry::Occupied(place) = shard.frames.entry(key.0) else { return };
+        let Entry::Occupied(place) = shard.frames.entry(key.0) else { return None };
         if !may_go(place.get()) {
-            return;
+            return None;
         }
         let frame = place.remove();
         self.forget(&mut shard, &frame);
@@ -379,6 +379,7 @@ impl PageCache {
             // many of them.
             shard.trim_clock();
         }
+        Some(frame.page)
     }
 
     /// Removes a store and drops all its pages.

@@ -337,9 +337,9 @@ impl Pager {
         }
     }
 
-    /// Drops a page from memory. Its place is free now.
-    pub(super) fn discard(&self, id: PageId) {
-        self.cache.discard(self.key(id));
+    /// Takes a page out of the cache. Its place is free now.
+    pub(super) fn discard(&self, id: PageId) -> Option<Arc<Page>> {
+        self.cache.discard(self.key(id))
     }
 
     /// Drops a page from memory if the file has it.

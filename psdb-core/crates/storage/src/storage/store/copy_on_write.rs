@@ -9,6 +9,7 @@
 //!
 //! **See also:** `insert` and `remove` for the walks that lead to a page.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use super::{Lifetime, Root, Store};
@@ -40,7 +41,8 @@ impl Store {
     /// Notes which snapshots there are, and reclaims the pages that are free now.
     #[doc(hidden)]
     pub fn take_back(&mut self) {
-        let discard = |id| self.shared.pager.discard(id);
+        let spare = RefCell::new(&mut self.spare);
+        let discard = |id| spare.borrow_mut().keep(self.shared.pager.discard(id));
         if self.shared.eras.refresh(&mut self.era) {
             self.freelist.reclaim_held(&self.era, &discard);
         }
@@ -102,7 +104,7 @@ impl Store {
         if page.kind() == Kind::Leaf {
             self.shared.pager.evict(pointer.id);
         }
-        Arc::make_mut(&mut page).set_generation(self.generation);
+        self.spare.make_mut(&mut page).set_generation(self.generation);
         self.place(id, page);
         Ok(Pointer::unsettled(id, self.generation))
     }
@@ -126,7 +128,7 @@ impl Store {
                 freed: self.era.current,
             },
         };
-        let discard = |id| pager.discard(id);
+        let discard = |id| drop(pager.discard(id));
         let was_used = self.freelist.free(pointer.id, lifetime, checkpoint, &self.era, &discard);
 
         let twice = || pager.corrupt(pointer.id, "more than one page points here");

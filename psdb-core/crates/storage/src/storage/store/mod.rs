@@ -23,6 +23,7 @@
 //! - `growth`: whether the disk has room for the pages.
 //! - `dropped`: trees that disappear at once and are freed little by little.
 //! - `insert`, `remove`: the writer's walks. `copy_on_write`: which pages it may change in place.
+//!   `spare_pages`: memory for its copies.
 //! - `value`: chains of overflow pages. `read`, `cursor`: lookups and ranges.
 //! - `snapshot_tracker`, `snapshot`: what readers see. `check`: verifying everything. `salvage`:
 //!   reading and repairing damaged files. `scrub`: finding damage in a file that is in use.
@@ -59,6 +60,7 @@ mod salvage;
 mod scrub;
 mod snapshot;
 mod snapshot_tracker;
+mod spare_pages;
 mod value;
 
 #[cfg(test)]
@@ -172,6 +174,7 @@ pub struct Store {
     repeated_pages: u64,
     /// The leaf of the last insert.
     last_leaf: insert::LastLeaf,
+    spare: spare_pages::SparePages,
 }
 
 impl Store {

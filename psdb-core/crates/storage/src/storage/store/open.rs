@@ -263,6 +263,7 @@ impl Store {
             changed_pages: 0,
             repeated_pages: 0,
             last_leaf: super::insert::LastLeaf::default(),
+            spare: super::spare_pages::SparePages::default(),
         }
     }
 }
