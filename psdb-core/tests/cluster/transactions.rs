@@ -406,3 +406,16 @@ fn it_works_without_async() {
     });
     assert_eq!((done, runs, balances(&plain).wait()), (Ok(()), 2, shifted(2)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_after_a_dropped_one_has_an_unknown_outcome() {
+    let cluster = Cluster::builder().masters(1).workers(3).seed(1).start().await.expect("starts");
+    let client = cluster.client();
+    let accounts = accounts(&client, 9).await;
+    let transaction = client.begin();
+    shift(&accounts.within(&transaction)).await.expect("writes");
+
+    assert!(transaction.commit().now_or_never().is_none());
+    assert!(!transaction.is_open());
+    assert_eq!(transaction.commit().await.expect_err("no answer").outcome(), Outcome::Unknown);
+}

@@ -121,7 +121,9 @@ impl Transaction {
         let mut gains = Vec::new();
         for id in ids {
             let write = self.0.state.lock().writes.get(&(route.info.id, id.clone())).cloned();
-            let Some(Write { before, after: Some(after), .. }) = write else { continue };
+            let Some(Write { before, after: Some(after), .. }) = write.map(|it| *it) else {
+                continue;
+            };
             for index in &*route.unique {
                 let claim = index.gained(before.as_ref(), Some(&after));
                 let gain = |claim| Gain { index, claim, id: id.clone(), document: after.clone() };

@@ -55,10 +55,10 @@ impl Transaction {
                 Ok(turn) => turn,
                 Err(error) => {
                     let end = self.0.state.lock().end.clone();
-                    return if let Some(End::Committed(result)) = end {
-                        result
-                    } else {
-                        Err(error)
+                    return match end {
+                        Some(End::Committed(result)) => result,
+                        Some(End::Committing) => Err(stopped()),
+                        _ => Err(error),
                     };
                 }
             };
@@ -71,18 +71,13 @@ impl Transaction {
 
             // From here on the outcome does not depend on this future. If it is dropped, the next
             // call says so.
-            let stopped = || {
-                let reason = "its commit was dropped before the answer; only a name can tell the \
-                              outcome";
-                Error::TransactionEnded { reason: reason.into() }.unsettled()
-            };
             {
                 let mut state = self.0.state.lock();
                 if state.end.is_some() {
                     drop(state);
                     return self.check_open();
                 }
-                state.end = Some(End::Committed(Err(stopped())));
+                state.end = Some(End::Committing);
             }
             let voters: Vec<ShardId> = prepare_round.parts.keys().copied().collect();
             let result = match voters.len() {
@@ -147,14 +142,16 @@ impl Transaction {
             for (shard, (since, ..)) in unread.iter().zip(states) {
                 parts.get_mut(shard).into_iter().for_each(|part| part.seen.since = since);
             }
+            let all: Vec<_> = parts.iter().map(|(shard, part)| (*shard, part.seen.since)).collect();
+            for (shard, part) in parts.iter_mut() {
+                part.others = all.iter().copied().filter(|(other, _)| other != shard).collect();
+            }
         }
-        let all: Vec<_> = parts.iter().map(|(shard, part)| (*shard, part.seen.since)).collect();
         // A large part needs longer to get its vote, and so may one that was given up before.
         let bytes: usize = parts.values().map(TransactionPart::size_bytes).sum();
         let patience = PATIENCE * (1 + (bytes / BYTES_PER_PATIENCE) as u32 + self.0.attempt / 4);
-        for (shard, part) in parts.iter_mut() {
+        for part in parts.values_mut() {
             part.patience = patience;
-            part.others = all.iter().copied().filter(|(other, _)| other != shard).collect();
         }
         let owner = name.map(|name| name.key.owner());
         Ok(PrepareRound { router, id, holder: self.0.holder, owner, deadline, parts })
@@ -269,6 +266,11 @@ impl PrepareRound {
         let response = self.router.write_at_once((*shard, &call), SmallWork::Vote(part)).await?;
         Some(response.and_then(|response| vote_in(*shard, response)))
     }
+}
+
+fn stopped() -> Error {
+    let reason = "its commit was dropped before the answer; only a name can tell the outcome";
+    Error::TransactionEnded { reason: reason.into() }.unsettled()
 }
 
 /// The order of a yes, or the reason of a no.

@@ -396,7 +396,7 @@ impl Transaction {
             Some(End::Failed(error)) => return Err(error),
             Some(End::Aborted) => "it was aborted",
             Some(End::Committed(Ok(()))) => "it was committed",
-            Some(End::Committed(Err(_))) => "its commit was called",
+            Some(End::Committing | End::Committed(Err(_))) => "its commit was called",
         };
         Err(Error::TransactionEnded { reason: reason.into() })
     }

@@ -31,6 +31,8 @@ pub(super) enum End {
     Aborted,
     /// Before its commit, without a change.
     Failed(Error),
+    /// By its commit, which has no answer yet.
+    Committing,
     /// By its commit, with this result.
     Committed(Result<()>),
 }
@@ -97,7 +99,8 @@ pub(super) struct State {
     pub(super) seen: SortedMap<ShardId, Seen>,
     known: BTreeMap<Key, Option<EncodedDocument>>,
     known_bytes: usize,
-    pub(super) writes: BTreeMap<Key, Write>,
+    /// Without the boxes, a node would be too large for the fast path of common allocators.
+    pub(super) writes: BTreeMap<Key, Box<Write>>,
     /// The commits of [`Transaction::insert_unread`](super::Transaction::insert_unread).
     pub(super) unread: Vec<(ShardId, DatabaseId, Commit)>,
     written_bytes: usize,
@@ -120,7 +123,9 @@ impl State {
     pub(super) fn writes_to(&self, name: &str) -> impl Iterator<Item = (&DocumentId, &Write)> {
         self.routes.get(name).map(|route| route.info.id).into_iter().flat_map(|database| {
             let writes = self.writes.range((database, DocumentId::from(""))..);
-            writes.take_while(move |(key, _)| key.0 == database).map(|(key, write)| (&key.1, write))
+            writes
+                .take_while(move |(key, _)| key.0 == database)
+                .map(|(key, write)| (&key.1, &**write))
         })
     }
 
@@ -143,7 +148,7 @@ impl State {
         } else {
             self.written_bytes += write.size_bytes();
         }
-        self.writes.insert(key, write);
+        self.writes.insert(key, Box::new(write));
     }
 
     /// Removes a write. Each new write of a document begins with this.
@@ -158,7 +163,7 @@ impl State {
         } else {
             self.written_bytes -= write.size_bytes();
         }
-        Some(write)
+        Some(*write)
     }
 
     /// Checks the limits, if there were this many more documents with this many more bytes.

@@ -178,8 +178,11 @@ impl Transaction {
                 None => in_turn.get(database, std::slice::from_ref(&key.1)).await?.pop().flatten(),
             };
             let returned = editing.change.returned;
-            let planned = self.plan(editing, vec![(key.1, stored)]).await?.pop();
-            let planned = planned.ok_or_else(|| Error::unexpected_response("the client"))??;
+            let planned = {
+                let plan = self.planner(editing)?;
+                self.router().compute(Arc::new(move |meter| plan(&key.1, stored.clone(), &meter)))
+            };
+            let planned = planned.await?;
 
             let old = planned.old.clone();
             let (updated, new) = self.put(&route, planned)?;
@@ -268,17 +271,28 @@ impl Transaction {
         Ok(progress)
     }
 
-    /// Works out an edit of each document.
-    async fn plan(&self, editing: Editing, found: Found) -> Result<Vec<Result<Planned>>> {
+    /// Returns what works out an edit of one document.
+    fn planner(
+        &self,
+        editing: Editing,
+    ) -> Result<impl Fn(&DocumentId, Option<EncodedDocument>, &Meter) -> Result<Planned> + use<>>
+    {
         let Editing { change, bindings, conditions, allows_any_name } = editing;
         let programs = BoundPrograms::new(self.router().programs(), bindings);
         let editor = self.editor(&change.edit, &programs)?;
         let editor = if allows_any_name { editor.allowing_any_name() } else { editor };
+        Ok(move |id: &DocumentId, stored, meter: &Meter| {
+            editor.plan((&change, &conditions), id, stored, meter)
+        })
+    }
 
+    /// Works out an edit of each document.
+    async fn plan(&self, editing: Editing, found: Found) -> Result<Vec<Result<Planned>>> {
+        let plan_one = self.planner(editing)?;
         let plan = move |meter: Meter| {
             let (mut all, mut bytes) = (Vec::with_capacity(found.len()), 0);
             for (id, stored) in &found {
-                match editor.plan((&change, &conditions), id, stored.clone(), &meter) {
+                match plan_one(id, stored.clone(), &meter) {
                     Err(limit @ Error::QueryLimit { .. }) => return Err(limit),
                     planned => {
                         bytes += planned.as_ref().map_or(0, Planned::size_bytes);

@@ -220,6 +220,12 @@ impl WriteOne {
             };
             let commit =
                 Commit { conditions: required.conditions(&self.id), mutations: vec![operation] };
+            // `write_one` would do the same, but its future is large.
+            if let Some(transaction) = self.database.transaction() {
+                validate_document_id(self.id.as_str())?;
+                let changed = transaction.change(&self.database, editing_of(&self.id, &commit));
+                return receipt_of(&self.id, changed.await?);
+            }
             self.database.write_one(&self.id, commit).await
         })
     }
@@ -287,9 +293,7 @@ impl Database {
             if matches!(commit.mutations[..], [WriteOp::Insert { .. }]) {
                 return written.await;
             }
-            let updated = |changed: Option<Changed>| {
-                Ok(changed.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?.updated)
-            };
+            let updated = |changed| receipt_of(id, changed);
             self.plain_or_claiming(call, written, &|| editing_of(id, commit), updated).await
         })
     }
@@ -394,6 +398,10 @@ fn editing_of(id: &DocumentId, commit: &Commit) -> Editing {
     editing.change.if_version = if_version;
     editing.conditions.clone_from(&commit.conditions);
     editing
+}
+
+fn receipt_of(id: &DocumentId, changed: Option<Changed>) -> Result<Updated> {
+    Ok(changed.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?.updated)
 }
 
 /// The encoded fields of a patch that is no lambda.
