@@ -45,7 +45,7 @@ fn calls_of_an_embedded_database_stay_below_their_ceilings() {
         &[
             (Call::Insert, [99.0, 12.0, 2.0, 0.0, 0.2, 0.0, 2.1, 1.1]),
             (Call::CountUp, [65.0, 9.5, 2.0, 0.0, 0.2, 0.0, 2.1, 1.1]),
-            (Call::Transfer, [147.0, 26.5, 2.1, 0.0, 0.2, 0.1, 2.1, 1.1]),
+            (Call::Transfer, [140.0, 19.5, 2.1, 0.0, 0.2, 0.1, 2.1, 1.1]),
             (Call::FindOne, [22.0, 1.6, 0.0, 0.0, 0.1, 0.0, 0.0, 0.0]),
         ],
     );
