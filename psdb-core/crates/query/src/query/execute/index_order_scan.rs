@@ -19,7 +19,7 @@
 //! **Not supported:** orders of several keys.
 
 use std::borrow::Cow;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use super::prefetch::{AtHand, DOCUMENTS_AT_ONCE};
 use super::top_k::TopK;
@@ -34,6 +34,8 @@ use crate::types::{DocumentId, Result};
 /// A descending scan collects the ids of one value up to this number. If there are more, it reads
 /// the entries of that value in ascending order instead.
 const MAX_GATHERED_ENTRIES: usize = 64;
+/// The length of a UUID. Few ids are longer.
+const USUAL_ID_BYTES: usize = 36;
 
 /// The state of a scan in the order of an index.
 pub(crate) struct IndexOrderScan<'w, S, F> {
@@ -52,8 +54,22 @@ pub(crate) struct IndexOrderScan<'w, S, F> {
     pub(crate) look: F,
     /// The entries of the current value whose documents have not been read yet.
     pub(crate) group: ValueGroup,
-    /// The documents to read next, each with the flag for `look`. There are too few to fill `best`.
-    pub(crate) waiting: Vec<(DocumentId, bool)>,
+    /// The documents to read next. There are too few to fill `best`.
+    pub(crate) waiting: WaitingIds,
+}
+
+/// Some ids in one buffer.
+pub(crate) struct WaitingIds {
+    text: String,
+    /// The place of each id in `text`, and its flag for [`IndexOrderScan::look`].
+    places: Vec<(Range<usize>, bool)>,
+}
+
+impl Default for WaitingIds {
+    fn default() -> WaitingIds {
+        let text = String::with_capacity(DOCUMENTS_AT_ONCE * USUAL_ID_BYTES);
+        WaitingIds { text, places: Vec::with_capacity(DOCUMENTS_AT_ONCE) }
+    }
 }
 
 /// The documents that have one value.
@@ -94,9 +110,9 @@ where
         }
 
         for range in ranges {
-            let mut remaining = range.clone();
+            let mut remaining = Cow::Borrowed(range);
             while let Some(next) = self.scan_range(&remaining)? {
-                remaining = next;
+                remaining = Cow::Owned(next);
             }
             if self.best.is_full() {
                 break;
@@ -134,7 +150,7 @@ where
 
             // The ids are in order already, so read the document at once.
             if !self.descending && self.has_ids_in_order() {
-                self.look_at(entry.id.into(), true)?;
+                self.look_at(entry.id, true)?;
                 return Ok(ControlFlow::Continue(()));
             }
 
@@ -159,7 +175,7 @@ where
         let name = &self.ranges.name;
         source.visit_entries(name, (&low, &high), Direction::Ascending, &mut |entry| {
             self.meter.entry()?;
-            self.look_at(entry.id.into(), true)?;
+            self.look_at(entry.id, true)?;
             let is_full = self.best.is_full();
             Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
@@ -197,30 +213,37 @@ where
     fn finish_group(&mut self) -> Result<()> {
         let mut group = std::mem::take(&mut self.group);
         group.ids.sort_unstable();
-        for id in group.ids {
+        for id in &group.ids {
             if self.best.is_full() && !group.cut {
                 break;
             }
-            self.look_at(id, !group.cut)?;
+            self.look_at(id.as_str(), !group.cut)?;
         }
+        // The next value uses its memory.
+        group.begin(&[], false);
+        self.group = group;
         Ok(())
     }
 
     /// Reads a document, now or together with the next ones.
-    fn look_at(&mut self, id: DocumentId, is_last: bool) -> Result<()> {
-        self.waiting.push((id, is_last));
-        let is_enough = self.waiting.len() as u64 >= self.best.room().min(DOCUMENTS_AT_ONCE as u64);
+    fn look_at(&mut self, id: &str, is_last: bool) -> Result<()> {
+        let WaitingIds { text, places } = &mut self.waiting;
+        places.push((text.len()..text.len() + id.len(), is_last));
+        text.push_str(id);
+        let is_enough = places.len() as u64 >= self.best.room().min(DOCUMENTS_AT_ONCE as u64);
         if is_enough { self.read_waiting() } else { Ok(()) }
     }
 
     fn read_waiting(&mut self) -> Result<()> {
-        let ids: Vec<&str> = self.waiting.iter().map(|(id, _)| id.as_str()).collect();
+        let WaitingIds { text, places } = &mut self.waiting;
+        let ids: Vec<&str> = places.iter().map(|(place, _)| &text[place.clone()]).collect();
         let mut at_hand = AtHand::of(self.source, &ids);
-        for (id, is_last) in self.waiting.drain(..) {
-            if let Some(document) = at_hand.next(self.source, &id)? {
+        for (id, (_, is_last)) in ids.into_iter().zip(places.drain(..)) {
+            if let Some(document) = at_hand.next(self.source, id)? {
                 (self.look)(&mut self.best, (document, is_last))?;
             }
         }
+        text.clear();
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ use crate::codec::{EncodedDocument, ObjectRef};
 use crate::query::plan::{ChosenPlan, Plan};
 use crate::query::source::Source;
 use crate::query::{Meter, Program};
-use crate::types::{DocumentId, Result};
+use crate::types::Result;
 
 /// How many documents [`Prefetch`] touches at once.
 const BATCH_DOCUMENTS: usize = 16;
@@ -75,12 +75,9 @@ impl AtHand {
     pub(crate) fn next<S: Source>(
         &mut self,
         source: &S,
-        id: &DocumentId,
+        id: &str,
     ) -> Result<Option<EncodedDocument>> {
-        self.0
-            .next()
-            .flatten()
-            .map_or_else(|| source.document(id.as_str()), |found| Ok(Some(found)))
+        self.0.next().flatten().map_or_else(|| source.document(id), |found| Ok(Some(found)))
     }
 }
 

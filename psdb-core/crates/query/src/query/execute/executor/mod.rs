@@ -32,7 +32,7 @@ use std::sync::Arc;
 use super::aggregate::size;
 use super::id_stream::IdStream;
 use super::index_only;
-use super::index_order_scan::{IndexOrderScan, ValueGroup};
+use super::index_order_scan::{IndexOrderScan, ValueGroup, WaitingIds};
 use super::index_scan::documents;
 use super::ordered_ids::{NextDocuments, OrderedIds};
 use super::parallel::{Sifted, fold};
@@ -631,7 +631,7 @@ impl<S: Source> Execution<S> {
             best,
             look,
             group,
-            waiting: Vec::with_capacity(DOCUMENTS_AT_ONCE),
+            waiting: WaitingIds::default(),
         };
         Ok(walk.run()?.in_order())
     }
@@ -655,7 +655,7 @@ impl<S: Source> Execution<S> {
             }
             let Some(id) = ids.next(&self.source, &self.meter)? else { break };
             // An index has entries for existing documents only, so the document is found.
-            let Some(document) = at_hand.next(&self.source, &id)? else { continue };
+            let Some(document) = at_hand.next(&self.source, id.as_str())? else { continue };
 
             let found = self.lambdas.evaluate(document, &mut self.skipped, &self.meter)?;
             if let Some(found) = found {
