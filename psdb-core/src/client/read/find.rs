@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -209,8 +210,10 @@ impl<T: FromDocument> Find<T> {
         self.untyped().explain_with(true).await
     }
 
-    pub(crate) async fn run(self) -> Result<Cursor<T>> {
-        Ok(Cursor::new(self.untyped().merge(None, T::KEEPS_BYTES).await?))
+    /// An `async fn` would hold the query once more, and its box would be too large for the fast
+    /// path of common allocators.
+    pub(crate) fn run(self) -> impl Future<Output = Result<Cursor<T>>> {
+        self.untyped().merge(None, T::KEEPS_BYTES).map_ok(Cursor::new)
     }
 }
 
@@ -255,11 +258,19 @@ impl Find<Document> {
 
     /// Starts the query and returns its rows, from the one behind `after`. With `keeps_bytes` the
     /// caller may keep documents for long.
-    pub(crate) async fn merge(self, after: Option<After>, keeps_bytes: bool) -> Result<Merge> {
-        Env::cooperate().await;
-        match self.start(after, keeps_bytes)? {
-            Started::Answered(merge) => Ok(merge),
-            Started::Asking(asking) => asking.await,
+    #[expect(clippy::manual_async_fn, reason = "it would hold the query twice")]
+    pub(crate) fn merge(
+        self,
+        after: Option<After>,
+        keeps_bytes: bool,
+    ) -> impl Future<Output = Result<Merge>> {
+        async move {
+            Env::cooperate().await;
+            let asking = match self.start(after, keeps_bytes)? {
+                Started::Answered(merge) => return Ok(merge),
+                Started::Asking(asking) => asking,
+            };
+            asking.await
         }
     }
 
