@@ -11,6 +11,9 @@ use serde::ser::{self, Serialize};
 
 use crate::types::Value;
 
+/// The most items that get room because a type has announced them.
+const MAX_RESERVED: usize = 1_024;
+
 /// Why a value cannot be stored.
 #[derive(Debug)]
 pub(super) struct SerError(String);
@@ -80,17 +83,13 @@ fn wrap(variant: Option<&'static str>, value: Value) -> Value {
 
 impl Items {
     fn new(variant: Option<&'static str>, len: usize) -> Items {
-        Items { variant, values: Vec::with_capacity(len.min(1_024)) }
+        Items { variant, values: Vec::with_capacity(len.min(MAX_RESERVED)) }
     }
 }
 
 impl Fields {
-    fn new(variant: Option<&'static str>) -> Fields {
-        Fields { variant, name: None, entries: Vec::new() }
-    }
-
-    fn set(&mut self, name: &str, value: Value) {
-        self.entries.push((name.to_owned(), value));
+    fn new(variant: Option<&'static str>, len: usize) -> Fields {
+        Fields { variant, name: None, entries: Vec::with_capacity(len.min(MAX_RESERVED)) }
     }
 }
 
@@ -210,12 +209,12 @@ impl ser::Serializer for ToValue<'_> {
         Ok(Items::new(Some(variant), len))
     }
 
-    fn serialize_map(self, _len: Option<usize>) -> Result<Fields, SerError> {
-        Ok(Fields::new(None))
+    fn serialize_map(self, len: Option<usize>) -> Result<Fields, SerError> {
+        Ok(Fields::new(None, len.unwrap_or(0)))
     }
 
-    fn serialize_struct(self, _name: &str, _len: usize) -> Result<Fields, SerError> {
-        Ok(Fields::new(None))
+    fn serialize_struct(self, _name: &str, len: usize) -> Result<Fields, SerError> {
+        Ok(Fields::new(None, len))
     }
 
     fn serialize_struct_variant(
@@ -223,9 +222,9 @@ impl ser::Serializer for ToValue<'_> {
         _name: &str,
         _index: u32,
         variant: &'static str,
-        _len: usize,
+        len: usize,
     ) -> Result<Fields, SerError> {
-        Ok(Fields::new(Some(variant)))
+        Ok(Fields::new(Some(variant), len))
     }
 }
 
@@ -265,7 +264,7 @@ macro_rules! fields {
                 name: &'static str,
                 value: &T,
             ) -> Result<(), SerError> {
-                self.set(name, to_value(value)?);
+                self.entries.push((name.to_owned(), to_value(value)?));
                 Ok(())
             }
 
@@ -298,7 +297,7 @@ impl ser::SerializeMap for Fields {
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), SerError> {
         let name =
             self.name.take().ok_or_else(|| SerError("a value came before its key".into()))?;
-        self.set(&name, to_value(value)?);
+        self.entries.push((name, to_value(value)?));
         Ok(())
     }
 
