@@ -360,7 +360,7 @@ impl Shard {
         bodies: Bodies,
         act: impl FnOnce(&mut Database, &mut WriteContext<'_>) -> Result<T, StateError>,
     ) -> Result<Result<T>, StateError> {
-        let Some(mut database) = self.databases.remove(&id) else {
+        let Some(database) = self.databases.get_mut(&id) else {
             return Ok(Err(Error::DatabaseGone { database: id }));
         };
         self.just_deleted.advance(position.time);
@@ -376,8 +376,7 @@ impl Shard {
             trees,
             just_deleted: &mut self.just_deleted,
         };
-        let done = act(Arc::make_mut(&mut database), &mut context);
-        self.databases.insert(id, database);
+        let done = act(Arc::make_mut(database), &mut context);
         self.changed.insert(id);
         done.map(Ok)
     }
@@ -408,11 +407,10 @@ impl Shard {
         id: DatabaseId,
         act: impl FnOnce(&mut Database) -> Result<Response, StateError>,
     ) -> Result<Response, StateError> {
-        let Some(mut database) = self.databases.remove(&id) else {
+        let Some(database) = self.databases.get_mut(&id) else {
             return Ok(Response::Refused(Error::DatabaseGone { database: id }));
         };
-        let response = act(Arc::make_mut(&mut database));
-        self.databases.insert(id, database);
+        let response = act(Arc::make_mut(database));
         self.changed.insert(id);
         response
     }

@@ -46,6 +46,10 @@ impl<K, V> Branch<K, V> {
         &self.children[at]
     }
 
+    pub(super) fn child_mut(&mut self, at: usize) -> &mut Arc<Page<K, V>> {
+        &mut self.children[at]
+    }
+
     /// Splits off the right half of a branch that has one child too many.
     fn split(&mut self) -> Split<K, V> {
         let left_len = self.len() / 2;

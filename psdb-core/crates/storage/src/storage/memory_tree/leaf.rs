@@ -84,6 +84,10 @@ impl<K: Ord, V> Leaf<K, V> {
         self.search(key).ok().map(|at| &self.values[at])
     }
 
+    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.search(key).ok().map(|at| &mut self.values[at])
+    }
+
     /// How many keys are below `key`.
     pub(super) fn before<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where

@@ -1,6 +1,6 @@
-//! Inserting and removing, from the root down.
+//! Inserting, changing and removing, from the root down.
 //!
-//! Both walk down through `Arc::make_mut`, which does all the copy on write: it copies a page that
+//! All walk down through `Arc::make_mut`, which does all the copy on write: it copies a page that
 //! a snapshot holds, and returns any other page as it is. On the way back, each parent adds a page
 //! that was split off, or refills a page that has too few entries (`branch`). When this reaches the
 //! root, the depth of the tree changes.
@@ -31,6 +31,18 @@ impl<K: Ord + Clone, V: Clone> BPlusTree<K, V> {
         }
         self.len += 1;
         None
+    }
+
+    /// Returns the value of `key`, to change it. Clones of the tree keep the old one.
+    #[doc(hidden)]
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let mut page = &mut self.root;
+        loop {
+            match Arc::make_mut(page) {
+                Page::Leaf(leaf) => return leaf.get_mut(key),
+                Page::Branch(branch) => page = branch.child_mut(branch.child_for(key)),
+            }
+        }
     }
 
     /// Removes the entry for `key` and returns its value.

@@ -107,3 +107,18 @@ fn trees_go_to_other_threads() {
     fn assert_send_sync<T: Send + Sync>() {}
     assert_send_sync::<BPlusTree<String, Vec<u8>>>();
 }
+
+#[test]
+fn a_value_that_is_changed_in_place_stays_in_a_clone() {
+    let mut tree = BPlusTree::new();
+    for key in 0..2_000 {
+        tree.insert(key, key);
+    }
+    let before = tree.clone();
+    for key in 0..2_000 {
+        *tree.get_mut(&key).unwrap() += 1;
+    }
+    assert_eq!(tree.get_mut(&2_000), None);
+    assert!(tree.iter().map(|(_, value)| *value).eq(1..=2_000));
+    assert!(before.iter().map(|(_, value)| *value).eq(0..2_000));
+}
