@@ -466,7 +466,8 @@ fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()>
 fn make_room(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     tracing::warn!(target: LOG_TARGET,
         path = %path.display(),
-        "the disk is full: the space reserved for a start is used; make room on the disk"
+        "the disk is full: the space reserved for a start is used, if any is left; make room on \
+         the disk"
     );
     for folder in [path.join(PAGE_FILES), path.join(LOG)] {
         // An earlier owner may still write there.
