@@ -220,7 +220,7 @@ impl Freelist {
         lifetime: Lifetime,
         checkpoint: Option<u64>,
         era: &Era,
-        discard: &dyn Fn(PageId),
+        discard: &mut dyn FnMut(PageId),
     ) -> bool {
         let was_used = self.used.remove(id);
         let page = Waiting { id, lifetime };
@@ -234,14 +234,19 @@ impl Freelist {
 
     /// Ends the wait for checkpoints that recovery cannot choose any more. `durable` is the newest
     /// durable checkpoint.
-    pub(super) fn reclaim_retired(&mut self, durable: u64, era: &Era, discard: &dyn Fn(PageId)) {
+    pub(super) fn reclaim_retired(
+        &mut self,
+        durable: u64,
+        era: &Era,
+        discard: &mut dyn FnMut(PageId),
+    ) {
         while let Some((_, page)) = self.retired.pop_front_if(|(last, _)| *last + 2 <= durable) {
             self.hold_if_seen(page, era, discard);
         }
     }
 
     /// Ends the wait for snapshots that were dropped.
-    pub(super) fn reclaim_held(&mut self, era: &Era, discard: &dyn Fn(PageId)) {
+    pub(super) fn reclaim_held(&mut self, era: &Era, discard: &mut dyn FnMut(PageId)) {
         let mut released = Vec::new();
         self.held.retain(|snapshot, pages| {
             let exists = era.has_snapshot(*snapshot);
@@ -257,7 +262,7 @@ impl Freelist {
     }
 
     /// Holds a page that no checkpoint needs, or makes it available if no snapshot sees it.
-    fn hold_if_seen(&mut self, page: Waiting, era: &Era, discard: &dyn Fn(PageId)) {
+    fn hold_if_seen(&mut self, page: Waiting, era: &Era, discard: &mut dyn FnMut(PageId)) {
         if let Some(snapshot) = era.newest_to_see(page.lifetime) {
             self.held.entry(snapshot).or_default().push(page);
             return;

@@ -9,7 +9,6 @@
 //!
 //! **See also:** `insert` and `remove` for the walks that lead to a page.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 
 use super::{Lifetime, Root, Store};
@@ -41,17 +40,16 @@ impl Store {
     /// Notes which snapshots there are, and reclaims the pages that are free now.
     #[doc(hidden)]
     pub fn take_back(&mut self) {
-        let spare = RefCell::new(&mut self.spare);
-        let discard = |id| spare.borrow_mut().keep(self.shared.pager.discard(id));
+        let discard = &mut |id| self.spare.keep(self.shared.pager.discard(id));
         if self.shared.eras.refresh(&mut self.era) {
-            self.freelist.reclaim_held(&self.era, &discard);
+            self.freelist.reclaim_held(&self.era, discard);
         }
         if self.freelist.has_retired() {
             let progress = self.shared.progress.lock();
             // A mirror frees as much as one more checkpoint.
             let durable = progress.newest.generation + u64::from(progress.is_mirrored());
             drop(progress);
-            self.freelist.reclaim_retired(durable, &self.era, &discard);
+            self.freelist.reclaim_retired(durable, &self.era, discard);
         }
     }
 
@@ -128,8 +126,8 @@ impl Store {
                 freed: self.era.current,
             },
         };
-        let discard = |id| drop(pager.discard(id));
-        let was_used = self.freelist.free(pointer.id, lifetime, checkpoint, &self.era, &discard);
+        let discard = &mut |id| drop(pager.discard(id));
+        let was_used = self.freelist.free(pointer.id, lifetime, checkpoint, &self.era, discard);
 
         let twice = || pager.corrupt(pointer.id, "more than one page points here");
         if was_used { Ok(()) } else { Err(twice()) }

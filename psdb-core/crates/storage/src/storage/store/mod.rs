@@ -286,7 +286,8 @@ impl Store {
         // leads to them. No snapshot sees them.
         for id in std::mem::take(&mut self.lists) {
             let last = Some(self.generation - 1);
-            let was_used = self.freelist.free(id, Lifetime::default(), last, &self.era, &|_| ());
+            let was_used =
+                self.freelist.free(id, Lifetime::default(), last, &self.era, &mut |_| ());
             assert!(was_used, "lists have own pages");
         }
 
