@@ -5,6 +5,7 @@
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -13,6 +14,7 @@ use super::change::Changed;
 use super::patch::Patch;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
+use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::Updated;
 use crate::client::transaction::Editing;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
@@ -220,12 +222,6 @@ impl WriteOne {
             };
             let commit =
                 Commit { conditions: required.conditions(&self.id), mutations: vec![operation] };
-            // `write_one` would do the same, but its future is large.
-            if let Some(transaction) = self.database.transaction() {
-                validate_document_id(self.id.as_str())?;
-                let changed = transaction.change(&self.database, editing_of(&self.id, &commit));
-                return receipt_of(&self.id, changed.await?);
-            }
             self.database.write_one(&self.id, commit).await
         })
     }
@@ -283,11 +279,12 @@ impl Database {
             validate_document_id(id.as_str())?;
             let call = self.begin_call(&|content| content.bytes(&frame::encode(&commit)));
             let commit = &commit;
-            let written = self.write_routed(call, |route| async move {
+            let write = |route: Arc<Route>| async move {
                 let place = (shard_of(&route, id)?, route.info.id);
                 self.router().write_single(place, commit.clone(), call).await
-            });
-            let written = pin!(written);
+            };
+            // Its future is large, and a transaction does not need it.
+            let written = pin!(async { Box::pin(self.write_routed(call, write)).await });
 
             // An insertion is repeated by its caller.
             if matches!(commit.mutations[..], [WriteOp::Insert { .. }]) {
