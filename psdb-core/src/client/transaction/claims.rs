@@ -37,11 +37,14 @@ pub(crate) type Refused = (DocumentId, Error);
 impl Transaction {
     /// Takes the claims for all writes. The caller has the turn.
     pub(super) async fn claim_all(&self) -> Result<()> {
-        if self.0.state.lock().has_all_claims {
-            return Ok(());
-        }
-        let routes: Vec<_> = self.0.state.lock().routes.values().cloned().collect();
-        for route in routes.iter().filter(|route| !route.unique.is_empty()) {
+        let routes: Vec<_> = {
+            let state = self.0.state.lock();
+            if state.has_all_claims {
+                return Ok(());
+            }
+            state.routes.values().filter(|route| !route.unique.is_empty()).cloned().collect()
+        };
+        for route in &routes {
             let written: Vec<_> = {
                 let state = self.0.state.lock();
                 let own = state.writes.keys().filter(|(database, _)| *database == route.info.id);
@@ -120,8 +123,9 @@ impl Transaction {
     pub(super) fn gains<'r>(&self, route: &'r Route, ids: &[DocumentId]) -> Vec<Gain<'r>> {
         let mut gains = Vec::new();
         for id in ids {
-            let write = self.0.state.lock().writes.get(&(route.info.id, id.clone())).cloned();
-            let Some(Write { before, after: Some(after), .. }) = write.map(|it| *it) else {
+            let key = (route.info.id, id.clone());
+            let write = self.0.state.lock().writes.get(&key).map(|write| Write::clone(write));
+            let Some(Write { before, after: Some(after), .. }) = write else {
                 continue;
             };
             for index in &*route.unique {

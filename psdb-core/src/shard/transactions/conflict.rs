@@ -80,13 +80,14 @@ fn expected(
 /// Reads, with their filters compiled when they are first needed.
 pub(crate) struct ReadSet {
     reads: Vec<Reads>,
-    /// For each of `reads`.
+    /// For each of `reads`, up to the last that has filters.
     filters: Vec<OnceLock<Vec<Predicate>>>,
 }
 
 impl ReadSet {
     pub(crate) fn new(reads: Vec<Reads>) -> ReadSet {
-        ReadSet { filters: reads.iter().map(|_| OnceLock::new()).collect(), reads }
+        let count = reads.iter().rposition(|it| !it.filters.is_empty()).map_or(0, |last| last + 1);
+        ReadSet { filters: (0..count).map(|_| OnceLock::new()).collect(), reads }
     }
 
     pub(crate) fn reads(&self) -> &[Reads] {
