@@ -22,9 +22,9 @@ use rows::{Goal, Row};
 
 const JSON_BYTES: usize = 330;
 const ROUND_TIME: Duration = Duration::from_millis(400);
-/// PSDB takes a checkpoint after this many entries of its log, at the latest.
-const WRITES_PER_CHECKPOINT: u64 = 10_000;
-const MOST_CHECKPOINTS: usize = 3;
+/// An embedded database takes a checkpoint after this many entries of its log, at the latest.
+const WRITES_PER_CHECKPOINT: u64 = 50_000;
+const MOST_CHECKPOINTS: usize = 2;
 
 const DISK: &str = "bytes on disk after a clean close";
 /// The most bytes on disk that PSDB aims at, as a multiple of those of SQLite.
