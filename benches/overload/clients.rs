@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use psdb_benches::until;
 use psdb_core::{Database, Error};
 
 use crate::target::Target;
 
 /// How long a client waits for one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A cluster that has not served every client by then is measured as it is.
+const LONGEST_WARM_UP: Duration = Duration::from_secs(30);
 
 /// The result of one measurement.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,8 +31,8 @@ struct Counts {
     stop: AtomicBool,
 }
 
-/// Starts `clients` clients. When each has had a write acknowledged, counts their writes for
-/// `time`.
+/// Starts `clients` clients. When each has had a write acknowledged, or after [`LONGEST_WARM_UP`],
+/// counts their writes for `time`.
 pub async fn serve(cluster: &Target, clients: usize, time: Duration) -> Served {
     let counts = Arc::new(Counts::default());
     let client = |writer| {
@@ -40,10 +41,10 @@ pub async fn serve(cluster: &Target, clients: usize, time: Duration) -> Served {
     };
     let tasks: Vec<_> = (0..clients).map(client).collect();
 
-    until("every client has been served", || async {
-        counts.ready.load(Relaxed) == clients as u64
-    })
-    .await;
+    let started = Instant::now();
+    while counts.ready.load(Relaxed) < clients as u64 && started.elapsed() < LONGEST_WARM_UP {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 
     let count = || [&counts.acknowledged, &counts.failed].map(|count| count.load(Relaxed));
     let begun = Instant::now();
