@@ -1,10 +1,10 @@
-//! Measures how much work a cluster still does when 64 times as many clients write as it serves
-//! best. `docs/benchmarks/operation.md` has the method.
+//! Measures how much work a cluster still does when far more clients write than it serves best.
+//! `docs/benchmarks/operation.md` has the method.
 //!
 //! The cluster is in this process, on real files, and so are its clients. All of them share the
 //! processor, as refusals and useful work do on a server. First the benchmark finds the smallest
-//! number of clients that gets nearly the most writes acknowledged. Then that number and 64 times
-//! as many take turns.
+//! number of clients that gets nearly the most writes acknowledged. Then that number takes turns
+//! with each of [`TOO_MANY`].
 //!
 //! `--processes` runs the nodes as processes of `PSDB_SERVER` instead, and does not write the page.
 //! `--quick` measures for a shorter time. `--check` exits with 1 when a goal is missed. The last
@@ -21,8 +21,8 @@ use target::Target;
 
 /// The numbers of clients that are tried, in ascending order.
 const CLIENTS: [usize; 5] = [16, 64, 128, 256, 512];
-/// How many times as many clients are too many.
-const OVERLOAD: usize = 64;
+/// The numbers of clients of an overload. They are fixed, so that runs can be compared.
+const TOO_MANY: [usize; 2] = [8_192, 32_768];
 /// The best number of clients is the smallest one that gets at least this part of the most writes.
 const NEARLY_ALL: f64 = 0.9;
 
@@ -30,7 +30,7 @@ const NEARLY_ALL: f64 = 0.9;
 async fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
-    let (rounds, time) = if has("--quick") { (1, 2) } else { (5, 8) };
+    let (rounds, time) = if has("--quick") { (1, 2) } else { (3, 8) };
     let time = Duration::from_secs(time);
 
     let directory = scratch();
@@ -54,31 +54,31 @@ async fn main() {
     let best =
         found.iter().find(|(_, rate)| *rate >= NEARLY_ALL * most).expect("one has the most").0;
 
-    // Phase 2: let the best number of clients and the overload take turns.
-    let mut normal = Vec::new();
-    let mut over = Vec::new();
-    let mut elections = 0;
-    for _ in 0..rounds {
-        normal.push(serve(&cluster, best, time).await);
-        let terms = cluster.terms().await;
-        over.push(serve(&cluster, OVERLOAD * best, time).await);
-        cluster.settle().await;
-        elections += cluster.terms().await - terms;
+    // Phases 2 and 3: let the best number of clients and an overload take turns.
+    for (phase, too_many) in (2..).zip(TOO_MANY) {
+        let mut normal = Vec::new();
+        let mut over = Vec::new();
+        let mut elections = 0;
+        for _ in 0..rounds {
+            normal.push(serve(&cluster, best, time).await);
+            let terms = cluster.terms().await;
+            over.push(serve(&cluster, too_many, time).await);
+            cluster.settle().await;
+            elections += cluster.terms().await - terms;
+        }
+        let normal = median(normal);
+        let over = median(over);
+
+        report_served(&mut report, phase, best, normal);
+        report_served(&mut report, phase, too_many, over);
+        let what = format!("phase {phase}, elections with {too_many} clients");
+        report.figure(what, elections.to_string());
+
+        let what = format!("writes acknowledged for {too_many} clients, times");
+        let kept = over.acknowledged / normal.acknowledged;
+        report.ratio_at_least(&format!("{what} those for {best} in phase {phase}"), kept, 0.8);
+        report.ratio(&format!("{what} the peak of phase 1"), over.acknowledged / most);
     }
-    let normal = median(normal);
-    let over = median(over);
-
-    report_served(&mut report, 2, best, normal);
-    report_served(&mut report, 2, OVERLOAD * best, over);
-    report.figure(
-        format!("phase 2, elections with {} clients", OVERLOAD * best),
-        elections.to_string(),
-    );
-
-    let what = format!("writes acknowledged for {} clients", OVERLOAD * best);
-    let kept = over.acknowledged / normal.acknowledged;
-    report.ratio_at_least(&format!("{what}, times those for {best} in phase 2"), kept, 0.8);
-    report.ratio(&format!("{what}, times the peak of phase 1"), over.acknowledged / most);
     report.print_goals();
 
     cluster.close().await;
