@@ -27,7 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::gathering::Gathered;
-use super::stalls::Stalls;
+use super::stalls::{Stalls, limit_unsent};
 use crate::tls::RemoteCaller;
 
 /// The first bytes of every HTTP/2 connection.
@@ -91,6 +91,10 @@ impl Default for FramePosition {
 }
 
 impl Frames {
+    fn is_http1(&self) -> bool {
+        matches!(self.position, FramePosition::OtherProtocol)
+    }
+
     fn is_http2(&self) -> bool {
         !matches!(self.position, FramePosition::Preface(_) | FramePosition::OtherProtocol)
     }
@@ -216,7 +220,12 @@ impl AsyncRead for AcceptedConnection {
             self.stalls.read(&read, context)?;
         }
         ready!(read)?;
+
+        let was_http1 = self.frames.is_http1();
         self.frames.pass(&mut buffer.filled_mut()[before..]);
+        if self.frames.is_http1() && !was_http1 {
+            limit_unsent(self.stream.tcp());
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -272,7 +281,7 @@ impl Connected for AcceptedConnection {
 #[cfg(test)]
 mod tests {
     //! Proves that the `:authority` of a real client becomes valid, in whatever parts its bytes
-    //! arrive, and that nothing else of a connection changes.
+    //! arrive, that no other byte changes, and that only HTTP/1 gets a limit of unsent bytes.
 
     use super::*;
 
@@ -324,5 +333,33 @@ mod tests {
     fn other_protocols_pass_as_they_are() {
         let other = [&b"GET / HTTP/1.1\r\n\r\n"[..], &request(b"a,b")].concat();
         assert!(read_in_parts(other.clone(), usize::MAX) == other);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_http1_has_a_limit_of_unsent_bytes() {
+        use futures_util::StreamExt as _;
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+        use crate::serve::incoming::{Callers, incoming};
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let sockets = incoming(listener, Callers::Clients);
+        let mut sockets = Box::pin(crate::tls::with_tls(sockets, None, Callers::Clients));
+
+        for (start, expected) in [(PREFACE, 0), (&b"POST / HTTP/1.1\r\n"[..], 128 << 10)] {
+            let mut caller = tokio::net::TcpStream::connect(address).await.expect("connects");
+            caller.write_all(start).await.expect("writes");
+            let accepted = sockets.next().await.expect("a caller").expect("accepts");
+            let mut connection = AcceptedConnection::new(accepted);
+            // Both begin with the same byte, so the first read does not tell the protocol.
+            for byte in start {
+                assert_eq!(connection.read_u8().await.expect("reads"), *byte);
+            }
+
+            let limit = socket2::SockRef::from(connection.stream.tcp()).tcp_notsent_lowat();
+            assert_eq!(limit.expect("an option"), expected);
+        }
     }
 }

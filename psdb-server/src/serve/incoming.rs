@@ -60,9 +60,6 @@ pub(crate) fn incoming(
                 );
             }
             refusing.store(is_refused, Ordering::Relaxed);
-            if callers == Callers::Clients {
-                limit_unsent(&connection);
-            }
             Either::Left(ready((!is_refused).then_some(Ok(connection))))
         }
         Err(error) if is_exhausted(&error) => {
@@ -87,15 +84,6 @@ fn descriptor_of(connection: &TcpStream) -> Option<u64> {
         let _has_a_handle = connection;
         None
     }
-}
-
-/// Keeps few unsent bytes in the system. With megabytes there, a slow reader would need minutes
-/// before the node could write again, and would count as stalled.
-fn limit_unsent(connection: &TcpStream) {
-    #[cfg(target_os = "linux")]
-    let _only_a_hint = socket2::SockRef::from(connection).set_tcp_notsent_lowat(128 << 10);
-    #[cfg(not(target_os = "linux"))]
-    let _other_systems_have_small_buffers = connection;
 }
 
 /// The lowest descriptor that connections of these callers cannot use.

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::answer_end::Watcher;
@@ -110,6 +111,17 @@ impl Stalls {
         let limit = if self.wait == Wait::Head { HEAD_TIMEOUT } else { IDLE_TIMEOUT };
         if self.waited > limit { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
+}
+
+/// Keeps few unsent bytes in the system. With megabytes there, a slow reader would need minutes
+/// before the node could write again, and would count as stalled.
+///
+/// Not for HTTP/2: its streams would share the limit, and fall behind on a busy node.
+pub(super) fn limit_unsent(connection: &TcpStream) {
+    #[cfg(target_os = "linux")]
+    let _only_a_hint = socket2::SockRef::from(connection).set_tcp_notsent_lowat(128 << 10);
+    #[cfg(not(target_os = "linux"))]
+    let _other_systems_have_small_buffers = connection;
 }
 
 #[cfg(test)]
