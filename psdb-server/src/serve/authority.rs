@@ -16,22 +16,10 @@
 //!
 //! **Not supported:** compressed values, which no client with such targets sends.
 //!
-//! **See also:** `gathering`, through which such a connection writes, and `stalls`.
-
-use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-
-use psdb::tls::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::transport::server::Connected;
-
-use super::gathering::Gathered;
-use super::stalls::{Stalls, limit_unsent};
-use crate::tls::RemoteCaller;
+//! **See also:** `connection`, which passes the bytes to [`Frames`].
 
 /// The first bytes of every HTTP/2 connection.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEADER_BYTES: usize = 9;
 /// The types of frames that contain headers.
 const HEADER_FRAME_TYPES: [u8; 2] = [0x1, 0x9];
@@ -43,31 +31,9 @@ const AUTHORITY_PREFIX: &[u8] = b"\x40\x0a:authority";
 /// of a length in each byte.
 const LENGTH_MASK: u8 = 0x7f;
 
-/// A connection whose requests may name several servers.
-pub(crate) struct AcceptedConnection {
-    stream: Stream,
-    caller: RemoteCaller,
-    frames: Frames,
-    gathered: Gathered,
-    stalls: Stalls,
-}
-
-impl AcceptedConnection {
-    pub(crate) fn new((stream, caller): (Stream, RemoteCaller)) -> AcceptedConnection {
-        let stalls = Stalls::new(caller.usage.clone());
-        AcceptedConnection {
-            stream,
-            caller,
-            frames: Frames::default(),
-            gathered: Gathered::default(),
-            stalls,
-        }
-    }
-}
-
 /// How far the frames of a connection were read.
 #[derive(Default)]
-struct Frames {
+pub(super) struct Frames {
     position: FramePosition,
     header: Header,
 }
@@ -91,16 +57,16 @@ impl Default for FramePosition {
 }
 
 impl Frames {
-    fn is_http1(&self) -> bool {
+    pub(super) fn is_http1(&self) -> bool {
         matches!(self.position, FramePosition::OtherProtocol)
     }
 
-    fn is_http2(&self) -> bool {
+    pub(super) fn is_http2(&self) -> bool {
         !matches!(self.position, FramePosition::Preface(_) | FramePosition::OtherProtocol)
     }
 
     /// Reads the next bytes of a connection, and changes those of `:authority` values.
-    fn pass(&mut self, mut bytes: &mut [u8]) {
+    pub(super) fn pass(&mut self, mut bytes: &mut [u8]) {
         use FramePosition::{FrameHeader, OtherProtocol, Payload, Preface};
         while !bytes.is_empty() {
             let (next, passed) = match self.position {
@@ -208,80 +174,10 @@ fn value(left: usize, has_comma: bool) -> Header {
     if left == 0 { Header::Name(0) } else { Header::Value { left, has_comma } }
 }
 
-impl AsyncRead for AcceptedConnection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        if !self.frames.is_http2() {
-            self.stalls.read(&read, context)?;
-        }
-        ready!(read)?;
-
-        let was_http1 = self.frames.is_http1();
-        self.frames.pass(&mut buffer.filled_mut()[before..]);
-        if self.frames.is_http1() && !was_http1 {
-            limit_unsent(self.stream.tcp());
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for AcceptedConnection {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let AcceptedConnection { stream, frames, gathered, stalls, .. } = self.get_mut();
-        if frames.is_http2() {
-            gathered.poll_write(stream, context, parts)
-        } else {
-            let wrote = Pin::new(stream).poll_write_vectored(context, parts);
-            stalls.wrote(&wrote, context)?;
-            wrote
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let AcceptedConnection { stream, gathered, .. } = self.get_mut();
-        gathered.poll_flush(stream, context)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let AcceptedConnection { stream, gathered, .. } = self.get_mut();
-        ready!(gathered.poll_empty(stream, context))?;
-        Pin::new(stream).poll_shutdown(context)
-    }
-}
-
-impl Connected for AcceptedConnection {
-    type ConnectInfo = RemoteCaller;
-
-    fn connect_info(&self) -> RemoteCaller {
-        self.caller.clone()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     //! Proves that the `:authority` of a real client becomes valid, in whatever parts its bytes
-    //! arrive, that no other byte changes, and that only HTTP/1 gets a limit of unsent bytes.
+    //! arrive, and that no other byte changes.
 
     use super::*;
 
@@ -333,33 +229,5 @@ mod tests {
     fn other_protocols_pass_as_they_are() {
         let other = [&b"GET / HTTP/1.1\r\n\r\n"[..], &request(b"a,b")].concat();
         assert!(read_in_parts(other.clone(), usize::MAX) == other);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn only_http1_has_a_limit_of_unsent_bytes() {
-        use futures_util::StreamExt as _;
-        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-        use crate::serve::incoming::{Callers, incoming};
-
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let sockets = incoming(listener, Callers::Clients);
-        let mut sockets = Box::pin(crate::tls::with_tls(sockets, None, Callers::Clients));
-
-        for (start, expected) in [(PREFACE, 0), (&b"POST / HTTP/1.1\r\n"[..], 128 << 10)] {
-            let mut caller = tokio::net::TcpStream::connect(address).await.expect("connects");
-            caller.write_all(start).await.expect("writes");
-            let accepted = sockets.next().await.expect("a caller").expect("accepts");
-            let mut connection = AcceptedConnection::new(accepted);
-            // Both begin with the same byte, so the first read does not tell the protocol.
-            for byte in start {
-                assert_eq!(connection.read_u8().await.expect("reads"), *byte);
-            }
-
-            let limit = socket2::SockRef::from(connection.stream.tcp()).tcp_notsent_lowat();
-            assert_eq!(limit.expect("an option"), expected);
-        }
     }
 }

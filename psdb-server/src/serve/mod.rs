@@ -14,6 +14,7 @@
 //! **See also:** `api`, and the core behind [`MessageTarget`], for what the services do.
 
 mod authority;
+mod connection;
 mod exchange;
 mod gathering;
 mod grpc_services;
@@ -54,7 +55,7 @@ use crate::metrics::NodeCounters;
 use crate::signals::stopped;
 use crate::tls::{RemoteCaller, Tls, TlsCheck, with_tls};
 use crate::web::{HttpFrontEnd, OriginCheck, Sites};
-pub(crate) use authority::AcceptedConnection;
+pub(crate) use connection::AcceptedConnection;
 pub(crate) use grpc_services::GrpcServices;
 pub(crate) use incoming::{Callers, incoming};
 use protocols::Protocols;
