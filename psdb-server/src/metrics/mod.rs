@@ -27,7 +27,6 @@ use psdb::env::Instant;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::body::Body;
-use tonic::transport::Server;
 use tower::service_fn;
 
 use crate::exit::ExitError;
@@ -116,7 +115,7 @@ pub(crate) fn start(
     let tls = services.tls.clone();
     tokio::spawn(async move {
         // Prometheus uses HTTP/1.1, and tonic's server supports it.
-        let server = Server::builder().accept_http1(true);
+        let server = serve::pinging_server();
         let incoming = serve::incoming(listener, Callers::Clients);
         let incoming = with_tls(incoming, tls, Callers::Clients).map_ok(AcceptedConnection::new);
         let served = server.serve_with_incoming_shutdown(service, incoming, stopped(stopping));

@@ -2,7 +2,7 @@
 //!
 //! | protocol | handled by |
 //! |---|---|
-//! | HTTP/2 | `authority` for reads, `gathering` for writes |
+//! | HTTP/2 | `authority` for reads, `gathering` for writes, and `pings` |
 //! | HTTP/1, or not known yet | `stalls` |
 //!
 //! Invariant: only HTTP/1 gets a limit of unsent bytes.
@@ -17,6 +17,7 @@ use tonic::transport::server::Connected;
 
 use super::authority::Frames;
 use super::gathering::Gathered;
+use super::pings::Silence;
 use super::stalls::{Stalls, limit_unsent};
 use crate::tls::RemoteCaller;
 
@@ -26,6 +27,7 @@ pub(crate) struct AcceptedConnection {
     caller: RemoteCaller,
     frames: Frames,
     gathered: Gathered,
+    silence: Silence,
     stalls: Stalls,
 }
 
@@ -37,6 +39,7 @@ impl AcceptedConnection {
             caller,
             frames: Frames::default(),
             gathered: Gathered::default(),
+            silence: Silence::new(),
             stalls,
         }
     }
@@ -50,7 +53,9 @@ impl AsyncRead for AcceptedConnection {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        if !self.frames.is_http2() {
+        if self.frames.is_http2() {
+            self.silence.read(&read, context)?;
+        } else {
             self.stalls.read(&read, context)?;
         }
         ready!(read)?;
@@ -78,9 +83,11 @@ impl AsyncWrite for AcceptedConnection {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let AcceptedConnection { stream, frames, gathered, stalls, .. } = self.get_mut();
+        let AcceptedConnection { stream, frames, gathered, silence, stalls, .. } = self.get_mut();
         if frames.is_http2() {
-            gathered.poll_write(stream, context, parts)
+            let written = ready!(gathered.poll_write(stream, context, parts))?;
+            silence.wrote(written);
+            Poll::Ready(Ok(written))
         } else {
             let wrote = Pin::new(stream).poll_write_vectored(context, parts);
             stalls.wrote(&wrote, context)?;
@@ -113,36 +120,59 @@ impl Connected for AcceptedConnection {
 }
 
 #[cfg(test)]
-#[cfg(target_os = "linux")]
 mod tests {
-    //! Proves that only HTTP/1 gets a limit of unsent bytes.
+    //! Proves that each protocol gets its own limits.
+
+    use std::time::Duration;
 
     use futures_util::StreamExt as _;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::timeout;
 
     use super::*;
     use crate::serve::authority::PREFACE;
     use crate::serve::incoming::{Callers, incoming};
 
-    #[tokio::test]
-    async fn only_http1_has_a_limit_of_unsent_bytes() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    /// Both ends of a connection, after the caller has sent `start`.
+    async fn connected(start: &[u8]) -> (TcpStream, AcceptedConnection) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let sockets = incoming(listener, Callers::Clients);
         let mut sockets = Box::pin(crate::tls::with_tls(sockets, None, Callers::Clients));
 
-        for (start, expected) in [(PREFACE, 0), (&b"POST / HTTP/1.1\r\n"[..], 128 << 10)] {
-            let mut caller = tokio::net::TcpStream::connect(address).await.expect("connects");
-            caller.write_all(start).await.expect("writes");
-            let accepted = sockets.next().await.expect("a caller").expect("accepts");
-            let mut connection = AcceptedConnection::new(accepted);
-            // Both begin with the same byte, so the first read does not tell the protocol.
-            for byte in start {
-                assert_eq!(connection.read_u8().await.expect("reads"), *byte);
-            }
+        let mut caller = TcpStream::connect(address).await.expect("connects");
+        caller.write_all(start).await.expect("writes");
+        let accepted = sockets.next().await.expect("a caller").expect("accepts");
+        let mut connection = AcceptedConnection::new(accepted);
+        // Both protocols can begin with the same byte, so the first read does not tell them apart.
+        for byte in start {
+            assert_eq!(connection.read_u8().await.expect("reads"), *byte);
+        }
+        (caller, connection)
+    }
 
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_http1_has_a_limit_of_unsent_bytes() {
+        for (start, expected) in [(PREFACE, 0), (&b"POST / HTTP/1.1\r\n"[..], 128 << 10)] {
+            let (_caller, connection) = connected(start).await;
             let limit = socket2::SockRef::from(connection.stream.tcp()).tcp_notsent_lowat();
             assert_eq!(limit.expect("an option"), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_silent_caller_of_http2_is_cut_off_when_a_slow_link_would_have_delivered() {
+        let (mut caller, mut connection) = connected(PREFACE).await;
+        let (answer, mut relayed) = (vec![0; 1 << 20], vec![0; 1 << 20]);
+        tokio::try_join!(connection.write_all(&answer), caller.read_exact(&mut relayed))
+            .expect("the answer leaves the node");
+
+        tokio::time::pause();
+        let minute = Duration::from_mins(1);
+        timeout(minute, connection.read_u8()).await.expect_err("it is still open");
+        let ended = timeout(minute, connection.read_u8()).await.expect("it ends");
+        assert_eq!(ended.map_err(|error| error.kind()), Err(io::ErrorKind::TimedOut));
     }
 }

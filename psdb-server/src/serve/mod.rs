@@ -19,6 +19,7 @@ mod exchange;
 mod gathering;
 mod grpc_services;
 mod incoming;
+mod pings;
 mod probes;
 mod protocols;
 mod stalls;
@@ -46,7 +47,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::service::{Routes, RoutesBuilder};
-use tonic::transport::Server;
 
 use crate::api::Api;
 use crate::exit::ExitError;
@@ -58,6 +58,7 @@ use crate::web::{HttpFrontEnd, OriginCheck, Sites};
 pub(crate) use connection::AcceptedConnection;
 pub(crate) use grpc_services::GrpcServices;
 pub(crate) use incoming::{Callers, incoming};
+pub(crate) use pings::pinging_server;
 use protocols::Protocols;
 pub(crate) use stalls::Usage;
 pub(crate) use target::{MessageRefusal, MessageTarget};
@@ -77,10 +78,6 @@ const STREAMS_PER_CONNECTION: u32 = 2 * MAX_REQUESTS as u32;
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// The same for all streams of a connection together.
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-/// After this time without data, the server checks whether a connection is alive.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the other side may take to answer that check.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the port for clients answers to plain HTTP with `--http off`.
 const CLIENTS_PORT: &str = "This is the port of a PSDB node for clients that speak gRPC, such as \
@@ -319,13 +316,10 @@ async fn serve(
     });
 
     let connections = connections.map_ok(AcceptedConnection::new);
-    let served = Server::builder()
-        .accept_http1(true)
+    let served = pinging_server()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .serve_with_incoming_shutdown(service, connections, stopping)
         .await;
     if let Err(error) = served {

@@ -1,4 +1,4 @@
-//! Ends connections of HTTP/1 whose caller does not go on. HTTP/2 has pings for that.
+//! Ends connections of HTTP/1 whose caller does not go on. HTTP/2 has `pings` for that.
 //!
 //! | the caller | has |
 //! |---|---|
@@ -23,7 +23,7 @@ use crate::answer_end::Watcher;
 
 const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than the idle time of usual proxies, so that they close first.
-const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many requests of a connection are being answered. Clones share it.
@@ -70,9 +70,7 @@ pub(super) struct Stalls {
 
 impl Stalls {
     pub(super) fn new(usage: Usage) -> Stalls {
-        let mut checks = tokio::time::interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Stalls { usage, checks, wait: Wait::Head, waited: Duration::ZERO }
+        Stalls { usage, checks: checks(), wait: Wait::Head, waited: Duration::ZERO }
     }
 
     /// Notes a read, and fails if the connection has stalled.
@@ -111,6 +109,13 @@ impl Stalls {
         let limit = if self.wait == Wait::Head { HEAD_TIMEOUT } else { IDLE_TIMEOUT };
         if self.waited > limit { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
+}
+
+/// A timer that looks at a connection now and then, and does not catch up after a pause.
+pub(super) fn checks() -> Interval {
+    let mut checks = tokio::time::interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    checks
 }
 
 /// Keeps few unsent bytes in the system. With megabytes there, a slow reader would need minutes
