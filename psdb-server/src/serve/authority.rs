@@ -23,6 +23,8 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEADER_BYTES: usize = 9;
 /// The types of frames that contain headers.
 const HEADER_FRAME_TYPES: [u8; 2] = [0x1, 0x9];
+/// The type and the flags of the frame that answers a ping.
+const PING_ANSWER: [u8; 2] = [0x6, 0x1];
 /// The beginning of an `:authority` header: a type byte (a literal that enters the compression
 /// table), the length of the name, and the name. No value contains this, since it has a control
 /// character.
@@ -36,6 +38,7 @@ const LENGTH_MASK: u8 = 0x7f;
 pub(super) struct Frames {
     position: FramePosition,
     header: Header,
+    has_ping_answer: bool,
 }
 
 /// The part of the connection that the next byte belongs to.
@@ -65,6 +68,11 @@ impl Frames {
         !matches!(self.position, FramePosition::Preface(_) | FramePosition::OtherProtocol)
     }
 
+    /// Whether the answer to a ping has passed since the last call.
+    pub(super) fn take_ping_answer(&mut self) -> bool {
+        std::mem::take(&mut self.has_ping_answer)
+    }
+
     /// Reads the next bytes of a connection, and changes those of `:authority` values.
     pub(super) fn pass(&mut self, mut bytes: &mut [u8]) {
         use FramePosition::{FrameHeader, OtherProtocol, Payload, Preface};
@@ -77,6 +85,7 @@ impl Frames {
                 FrameHeader(read, mut header) => {
                     header[read] = bytes[0];
                     let is_complete = read + 1 == FRAME_HEADER_BYTES;
+                    self.has_ping_answer |= is_complete && header[3..5] == PING_ANSWER;
                     let next =
                         if is_complete { after(header) } else { FrameHeader(read + 1, header) };
                     (next, 1)

@@ -65,6 +65,9 @@ impl AsyncRead for AcceptedConnection {
         if self.frames.is_http1() && !was_http1 {
             limit_unsent(self.stream.tcp());
         }
+        if self.frames.take_ping_answer() {
+            self.silence.ping_answered();
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -85,7 +88,9 @@ impl AsyncWrite for AcceptedConnection {
     ) -> Poll<io::Result<usize>> {
         let AcceptedConnection { stream, frames, gathered, silence, stalls, .. } = self.get_mut();
         if frames.is_http2() {
-            let written = ready!(gathered.poll_write(stream, context, parts))?;
+            let wrote = gathered.poll_write(stream, context, parts);
+            silence.check(&wrote, context)?;
+            let written = ready!(wrote)?;
             silence.wrote(written);
             Poll::Ready(Ok(written))
         } else {
@@ -100,14 +105,24 @@ impl AsyncWrite for AcceptedConnection {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let AcceptedConnection { stream, gathered, .. } = self.get_mut();
-        gathered.poll_flush(stream, context)
+        let AcceptedConnection { stream, frames, gathered, silence, .. } = self.get_mut();
+        let flushed = gathered.poll_flush(stream, context);
+        if frames.is_http2() {
+            silence.check(&flushed, context)?;
+        }
+        flushed
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let AcceptedConnection { stream, gathered, .. } = self.get_mut();
-        ready!(gathered.poll_empty(stream, context))?;
-        Pin::new(stream).poll_shutdown(context)
+        let AcceptedConnection { stream, frames, gathered, silence, .. } = self.get_mut();
+        let closed = match gathered.poll_empty(stream, context)? {
+            Poll::Ready(()) => Pin::new(stream).poll_shutdown(context),
+            Poll::Pending => Poll::Pending,
+        };
+        if frames.is_http2() {
+            silence.check(&closed, context)?;
+        }
+        closed
     }
 }
 
@@ -163,16 +178,37 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_caller_of_http2_is_cut_off_when_a_slow_link_would_have_delivered() {
-        let (mut caller, mut connection) = connected(PREFACE).await;
-        let (answer, mut relayed) = (vec![0; 1 << 20], vec![0; 1 << 20]);
-        tokio::try_join!(connection.write_all(&answer), caller.read_exact(&mut relayed))
-            .expect("the answer leaves the node");
+    async fn a_silent_caller_of_http2_has_time_for_the_bytes_that_may_be_on_their_way() {
+        let ping = |flags| [0, 0, 8, 6, flags, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8];
+        let (question, answer) = (ping(0), ping(1));
+        for (frames, expected) in [([question, answer], 60..90), ([answer, answer], 14..21)] {
+            let (mut caller, mut connection) = connected(PREFACE).await;
+            let (result, mut relayed) = (vec![0; 1 << 20], vec![0; 1 << 20]);
+            tokio::try_join!(connection.write_all(&result), caller.read_exact(&mut relayed))
+                .expect("the result leaves the node");
+            for mut frame in frames {
+                caller.write_all(&frame).await.expect("writes");
+                connection.read_exact(&mut frame).await.expect("reads");
+            }
 
+            let seconds = seconds_until_cut_off(connection.read_u8()).await;
+            assert!(expected.contains(&seconds), "{seconds} s, not {expected:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_write_to_a_caller_of_http2_that_reads_nothing_ends() {
+        let (_caller, mut connection) = connected(PREFACE).await;
+        seconds_until_cut_off(tokio::io::copy(&mut tokio::io::repeat(0), &mut connection)).await;
+    }
+
+    /// Runs `step` in virtual time, and panics unless it times out within an hour.
+    async fn seconds_until_cut_off<T>(step: impl Future<Output = io::Result<T>>) -> u64 {
         tokio::time::pause();
-        let minute = Duration::from_mins(1);
-        timeout(minute, connection.read_u8()).await.expect_err("it is still open");
-        let ended = timeout(minute, connection.read_u8()).await.expect("it ends");
-        assert_eq!(ended.map_err(|error| error.kind()), Err(io::ErrorKind::TimedOut));
+        let start = tokio::time::Instant::now();
+        let ended = timeout(Duration::from_hours(1), step).await.expect("it ends");
+        assert_eq!(ended.err().map(|error| error.kind()), Some(io::ErrorKind::TimedOut));
+        tokio::time::resume();
+        start.elapsed().as_secs()
     }
 }

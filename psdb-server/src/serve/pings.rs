@@ -36,18 +36,33 @@ pub(super) struct Silence {
     checks: Interval,
     /// How long the slowest link would still need for the written bytes.
     backlog: Duration,
+    /// How long it needs for the bytes that were written since the last answer to a ping.
+    since_answer: Duration,
     lasted: Duration,
 }
 
 impl Silence {
     pub(super) fn new() -> Silence {
-        Silence { checks: checks(), backlog: Duration::ZERO, lasted: Duration::ZERO }
+        Silence {
+            checks: checks(),
+            backlog: Duration::ZERO,
+            since_answer: Duration::ZERO,
+            lasted: Duration::ZERO,
+        }
     }
 
     /// Notes a read, and fails if the caller was silent for too long.
     pub(super) fn read<T>(&mut self, read: &Poll<T>, context: &mut Context<'_>) -> io::Result<()> {
         if read.is_ready() {
             self.lasted = Duration::ZERO;
+        }
+        self.check(read, context)
+    }
+
+    /// Fails if `step` waits for a caller that was silent for too long. Writes need this too: while
+    /// one waits, the library may not read.
+    pub(super) fn check<T>(&mut self, step: &Poll<T>, context: &mut Context<'_>) -> io::Result<()> {
+        if step.is_ready() {
             return Ok(());
         }
 
@@ -62,6 +77,13 @@ impl Silence {
     pub(super) fn wrote(&mut self, bytes: usize) {
         let needed = Duration::from_micros(bytes as u64 * 1_000_000 / SLOWEST_BYTES_PER_SECOND);
         self.backlog = IDLE_TIMEOUT.min(self.backlog + needed);
+        self.since_answer += needed;
+    }
+
+    /// Notes the answer to a ping. That ping was sent after the previous answer, so all bytes from
+    /// before that one have arrived.
+    pub(super) fn ping_answered(&mut self) {
+        self.backlog = self.backlog.min(std::mem::take(&mut self.since_answer));
     }
 }
 
