@@ -2,7 +2,7 @@
 //!
 //! | protocol | handled by |
 //! |---|---|
-//! | HTTP/2 | `authority` for reads, `gathering` for writes, and `pings` |
+//! | HTTP/2 | `frames` for reads, `gathering` for writes, and `pings` |
 //! | HTTP/1, or not known yet | `stalls` |
 //!
 //! Invariant: only HTTP/1 gets a limit of unsent bytes.
@@ -15,7 +15,7 @@ use psdb::tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-use super::authority::Frames;
+use super::frames::Frames;
 use super::gathering::Gathered;
 use super::pings::Silence;
 use super::stalls::{Stalls, limit_unsent};
@@ -146,7 +146,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::serve::authority::PREFACE;
+    use crate::serve::frames::PREFACE;
     use crate::serve::incoming::{Callers, incoming};
 
     /// Both ends of a connection, after the caller has sent `start`.

@@ -16,6 +16,7 @@
 mod authority;
 mod connection;
 mod exchange;
+mod frames;
 mod gathering;
 mod grpc_services;
 mod incoming;
