@@ -108,8 +108,12 @@ pub trait Source: Send + 'static {
     /// The errors of reading the source, and those of `look`.
     fn visit(&self, look: &mut dyn FnMut(&[ObjectRef<'_>]) -> Result<()>) -> Result<()> {
         let mut documents = self.documents(None);
+        let mut batch = Vec::with_capacity(DOCUMENTS_PER_VISIT);
         loop {
-            let batch = documents.by_ref().take(DOCUMENTS_PER_VISIT).collect::<Result<Vec<_>>>()?;
+            batch.clear();
+            for document in documents.by_ref().take(DOCUMENTS_PER_VISIT) {
+                batch.push(document?);
+            }
             if batch.is_empty() {
                 return Ok(());
             }
