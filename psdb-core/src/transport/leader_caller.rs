@@ -46,6 +46,8 @@ const FIRST_OVERLOAD_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_OVERLOAD_PAUSE: Duration = Duration::from_millis(400);
 /// How long an attempt with a small request may take, unless the caller sets another limit.
 pub const ATTEMPT: Duration = Duration::from_secs(3);
+/// The error of a call that had less time says so, because its nodes may well be healthy.
+const SHORT_CALL: Duration = Duration::from_secs(1);
 /// How many hints are followed one after another before candidates are asked in turn again.
 const MAX_HINTS_IN_A_ROW: u32 = 3;
 /// After how many rounds without an answer [`LeaderCaller::try_call`] returns, so that its caller
@@ -86,6 +88,8 @@ pub struct Attempts {
     refused_by: Option<Address>,
     /// The longest timeout that an attempt has used up, and its cause.
     longest_timeout: Option<(Duration, Cause)>,
+    /// The time until the deadline when the first attempt was sent.
+    allowed: Option<Duration>,
     /// The leader's last error, if that was [`Error::Overloaded`].
     overload: Option<Error>,
     pauses: u32,
@@ -284,6 +288,7 @@ impl LeaderCaller {
         let to = self.known_leader(GroupId::of_shard(shard))?;
         let sent = self.env.instant();
         let timeout = Some(deadline.elapsed_since(sent)).filter(|left| !left.is_zero())?;
+        attempts.allowed.get_or_insert(timeout);
         let call = Unencoded { shard, request, timeout };
         let reply = self.transport.call_unencoded(&to, call)?.await;
 
@@ -362,6 +367,7 @@ impl LeaderCaller {
             return Some(Step::Next);
         }
 
+        attempts.allowed.get_or_insert(left);
         let timeout = left.min(attempt);
         let waited = || left.saturating_sub(deadline.elapsed_since(self.env.instant()));
         let message =
@@ -386,6 +392,7 @@ impl LeaderCaller {
         Box::pin(async move {
             if let Some(reason) = self.transport.has_ended() {
                 attempts.cause = Some(reason.into());
+                attempts.allowed = None;
                 attempts.overload = None;
                 return Err(attempts.give_up(target.what));
             }
@@ -456,7 +463,11 @@ impl Attempts {
         Some(match reply {
             Ok(Reply::Done(answer)) => Step::Done(answer),
             Ok(Reply::NotLeader(leader)) => {
-                self.cause = Some(format!("{} is not the leader", to.described()).into());
+                self.cause = Some(match &self.longest_timeout {
+                    // There is a leader, so the cause is the attempt that has used up the time.
+                    Some((_, cause)) if leader.is_some() => cause.clone(),
+                    _ => format!("{} is not the leader", to.described()).into(),
+                });
                 leader.map_or(Step::Next, Step::Hint)
             }
             Ok(Reply::NotHere) => {
@@ -525,6 +536,13 @@ impl Attempts {
         let outcome = if self.uncertain { Outcome::Unknown } else { Outcome::NotApplied };
         let unknown = || "no node with a replica is known".to_owned().into();
         let Cause { what: named, reason } = self.cause.clone().unwrap_or_else(unknown);
+        let reason = match self.allowed.filter(|time| *time < SHORT_CALL) {
+            Some(time) => {
+                let millis = time.as_nanos().div_ceil(1_000_000);
+                format!("{reason}; the timeout left only {millis} ms for all attempts")
+            }
+            None => reason,
+        };
         Error::Unavailable { what: named.unwrap_or_else(|| what.to_owned()), reason, outcome }
     }
 }

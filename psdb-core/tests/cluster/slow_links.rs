@@ -1,10 +1,10 @@
 //! Proves that large entries arrive over slow links, and that they delay neither heartbeats nor
-//! other shards.
+//! other shards. And that an error names a timeout that is too short for the links.
 
 use std::time::Duration;
 
 use psdb_core::raft::{GroupStatus, Role};
-use psdb_core::{Cluster, Document, ShardId, Term};
+use psdb_core::{Cluster, Code, Document, ShardId, Term};
 use serde_json::json;
 
 use crate::{TIMEOUT, three_and_three};
@@ -158,4 +158,32 @@ async fn a_leader_without_a_majority_delays_no_client() {
     patient.insert_one(&json!({"n": 2})).await.expect("the others accept it");
     let took = cluster.env().instant().elapsed_since(begun);
     assert!(took < Duration::from_secs(8), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_names_the_timeout_only_if_that_was_short() {
+    let builder = Cluster::builder().masters(3).workers(3).replicas(3).shards(1).seed(7);
+    let cluster = builder.start().await.expect("starts");
+    cluster.client().create_database("notes").await.expect("creates");
+    cluster.delay(Duration::from_millis(20));
+    let errors = async |millis| {
+        let client = cluster.client().with_timeout(Duration::from_millis(millis));
+        let notes = client.database("notes");
+        let insert = notes.insert_one(&json!({})).await.err();
+        let all = [insert, notes.count_all().await.err(), client.locks().await.err()];
+        let unavailable = all.into_iter().flatten().filter(|it| it.code() == Code::Unavailable);
+        unavailable.map(|error| error.to_string()).collect::<Vec<_>>()
+    };
+
+    let mut short = Vec::new();
+    for millis in 1..60 {
+        short.extend(errors(millis).await);
+    }
+    assert!(short.iter().any(|it| it.contains("the timeout left only 3 ms")), "{short:#?}");
+    short.retain(|it| !it.contains("the timeout"));
+    assert!(short.is_empty(), "{short:#?}");
+
+    cluster.crash_all().await;
+    let long = errors(5_000).await;
+    assert!(!long.is_empty() && !long.concat().contains("the timeout left"), "{long:#?}");
 }
