@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use psdb_core::client::NamedRequest;
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::raft::RaftConfig;
 use psdb_core::{Client, Cluster, Code, Error, LockGuard, LogIndex, Outcome};
@@ -247,6 +248,42 @@ async fn a_client_that_went_away_does_not_hold_the_queue() {
     let took = env.instant().elapsed_since(released);
     assert!(took < SECOND, "it took {took:?}");
     granted.release().await.expect("is held");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_was_cut_off_learns_that_it_has_lost_its_place() {
+    let cluster = three_masters(36, RaftConfig::default()).await;
+    let _held = cluster.client().lock("jobs").ttl(60 * TIMEOUT).acquire().await.expect("is free");
+    let client = cluster.client_named("waiter").with_timeout(TIMEOUT);
+    let keyed = client.named(NamedRequest::new("claim", false).expect("a name"));
+
+    for client in [client, keyed] {
+        let lock = client.lock("jobs").wait(10 * TIMEOUT);
+        let waiter = cluster.env().spawn(async move { lock.acquire().await });
+        cluster.env().sleep(SECOND).await;
+        cluster.partition(&["waiter"], &MASTERS);
+        cluster.env().sleep(20 * SECOND).await;
+        cluster.heal();
+
+        let lost = waiter.await.expect("runs").expect_err("is held");
+        assert!(matches!(lost, Error::LockNotHeld { token: None, .. }), "{lost}");
+        assert!(lost.to_string().contains("lost its place"), "{lost}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_under_a_key_ends_with_the_first_wait() {
+    let cluster = three_masters(37, RaftConfig::default()).await;
+    let _held = cluster.client().lock("jobs").ttl(60 * TIMEOUT).acquire().await.expect("is free");
+    let acquire = async |is_retry| {
+        let key = NamedRequest::new("claim", is_retry).expect("a name");
+        cluster.client().named(key).lock("jobs").wait(TIMEOUT).acquire().await
+    };
+
+    cluster.env().timeout(TIMEOUT / 2, acquire(false)).await.expect_err("it waits");
+    let ended = cluster.env().timeout(TIMEOUT / 2 + SECOND, acquire(true)).await;
+    let late = ended.expect("half of the wait is left").expect_err("is held");
+    assert!(matches!(late, Error::LockHeld { .. }), "{late}");
 }
 
 /// A leading master without a majority grants no lock, while the majority grants it to another

@@ -15,6 +15,8 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::client::route::router::{RouterCore, attempts_before};
 use crate::client::route::write_id::WriteId;
+use crate::env::Instant;
+use crate::metadata::PRESENCE_MILLIS;
 use crate::protocol::calls::{self, Claim, MasterCall};
 use crate::protocol::{LockInfo, LockLease, RequestOwner};
 use crate::transport::BoxFuture;
@@ -27,6 +29,8 @@ use crate::types::{
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 /// The pause before a cancelled claim is withdrawn once more.
 const SECOND_WITHDRAWAL_AFTER: Duration = Duration::from_secs(1);
+/// The least silence that can cost a claim its place.
+const RISKY_SILENCE: Duration = Duration::from_millis(PRESENCE_MILLIS / 2);
 
 /// A lock by its name, and the options for acquiring it. Nothing is sent before the first request.
 ///
@@ -209,17 +213,22 @@ impl Lock {
         };
         let last_deadline = router.deadline(self.wait + self.client.timeout);
         let mut attempts = attempts_before(self.client.idempotency_key);
+        let begun = router.env().instant();
+        let mut heard = begun;
 
         loop {
             // Each answer shows that there is a leader, so the next request has the full timeout.
             let deadline = router.deadline(self.client.timeout);
-            match router.command_masters(acquire(), id.owner, deadline, &mut attempts).await? {
+            let sent = router.env().instant();
+            let answer = router.command_masters(acquire(), id.owner, deadline, &mut attempts).await;
+            match answer.map_err(|error| self.name_loss(error, begun, heard))? {
                 Claim::Granted(lease) => {
                     // An idempotency key is that of the claim, and not of a renewal or the release.
                     let lock = Lock { client: self.client.without_key(), ..self.clone() };
                     return Ok(LockGuard { lock, lease });
                 }
                 Claim::Queued { ahead } => {
+                    heard = sent;
                     // From now on the lock may be granted, even if the answer does not arrive.
                     attempts.uncertain = true;
                     if router.has_passed(last_deadline) {
@@ -234,6 +243,30 @@ impl Lock {
                     }
                 }
             }
+        }
+    }
+
+    /// Tells a lost claim from the end of its wait. The masters keep nothing of a claim that has
+    /// ended, and answer both alike. `heard` is when the last answered request was sent.
+    fn name_loss(&self, error: Error, begun: Instant, heard: Instant) -> Error {
+        let now = self.client.router.env().instant();
+        let (waited, silence) = (now.elapsed_since(begun), now.elapsed_since(heard));
+        // The masters count whole milliseconds, and their clocks may run a little faster.
+        let is_early = waited + waited / 1_000 + Duration::from_millis(10) < self.wait;
+        // Under a key, an earlier call may have begun the wait.
+        let is_lost =
+            is_early && (self.client.idempotency_key.is_none() || silence >= RISKY_SILENCE);
+        match error {
+            Error::LockHeld { name, holder, .. } if is_lost => {
+                let reason = format!(
+                    "the masters did not hear from this client or its node for up to {} ms, so it \
+                     lost its place in the queue or missed its turn; '{holder}' holds the lock \
+                     now; acquire it with a new request",
+                    silence.as_millis()
+                );
+                Error::LockNotHeld { name, token: None, reason }
+            }
+            error => error,
         }
     }
 
