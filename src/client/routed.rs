@@ -133,7 +133,10 @@ impl Routed {
         let failures = self.failures.lock();
         let said = |seed: &Address| {
             let reason = failures.get(seed).map(ToString::to_string);
-            format!("{seed}: {}", reason.as_deref().unwrap_or("it does not answer"))
+            format!(
+                "{seed}: {}",
+                reason.as_deref().unwrap_or("the timeout ended before its answer")
+            )
         };
         Error::Unavailable {
             what: "the cluster".into(),

@@ -104,6 +104,17 @@ fn the_environment_is_read_and_an_empty_variable_is_none() {
     assert_eq!(output.status.code(), Some(5));
 }
 
+#[test]
+fn a_timeout_while_connecting_is_named() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = silent.local_addr().expect("it is bound").to_string();
+    let arguments = ["--masters", &address, "--timeout", "20ms", "-o", "simple", "list"];
+    let output = psdb().args(arguments).output().expect("the binary runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("the timeout ended before its answer"), "{said}");
+    assert_eq!(output.status.code(), Some(5));
+}
+
 /// Help is text in every form of output, except in `json`, which has one object for each command.
 #[test]
 fn help_is_text_unless_json_is_chosen() {
