@@ -111,6 +111,9 @@ pub(crate) struct Proposer {
 /// locks the gate for reading, and a hand-over locks it for writing.
 pub(crate) type Gate = Arc<RwLock<()>>;
 
+/// Why a leader can neither commit a write nor confirm a read.
+pub(crate) const NO_MAJORITY: &str = "its leader cannot reach most replicas";
+
 /// Waits for work that needs a majority.
 #[derive(Clone)]
 struct QuorumWatch {
@@ -144,7 +147,7 @@ impl QuorumWatch {
                 Err(_elapsed) if self.has_lost_quorum() => {
                     return Err(Error::Unavailable {
                         what: group_name(self.group),
-                        reason: "its leader cannot reach most replicas".into(),
+                        reason: NO_MAJORITY.into(),
                         outcome: Outcome::Unknown,
                     });
                 }

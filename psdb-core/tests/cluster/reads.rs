@@ -7,6 +7,7 @@ use std::time::Duration;
 use psdb_core::client::{Group, StaleReads};
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::query::Aggregate;
+use psdb_core::raft::Role;
 use psdb_core::{Cluster, Database, Document, DocumentId, Error, ShardId, Value};
 use serde_json::json;
 
@@ -98,6 +99,23 @@ async fn a_stale_read_survives_its_leader_for_as_long_as_it_may_be_old() {
     let linearizable = notes.get(&id).await.expect_err("there is no quorum");
     assert!(linearizable.is_unavailable(), "{linearizable}");
     heal_and_check(&cluster, &mut Invariants::default()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_followers_says_so_in_plain_words() {
+    let cluster = three_and_three(58).shards(1).start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    let id = notes.insert_one(&json!({})).await.expect("inserts").id;
+    cluster.settle(TIMEOUT).await.expect("settles");
+    for (worker, status) in cluster.shard_status(ShardId(0)).await {
+        if status.role != Role::Leader {
+            cluster.crash(&worker).await.expect("crashes");
+        }
+    }
+
+    let notes = cluster.client().with_timeout(Duration::from_millis(500)).database("notes");
+    let error = notes.get(&id).await.expect_err("there is no quorum");
+    assert!(error.to_string().contains("its leader cannot reach most replicas"), "{error}");
 }
 
 /// Enough documents that every shard needs several pages.

@@ -33,7 +33,7 @@ use super::{Group, Parts};
 use crate::raft::engine::members::{CATCH_UP_ENTRIES, group_name, known_leader, leads};
 use crate::raft::engine::role_watch::RoleWatch;
 use crate::raft::engine::status::GroupStatus;
-use crate::raft::engine::{Member, Membership};
+use crate::raft::engine::{Member, Membership, reason_of};
 use crate::raft::network::message::StatusRequest;
 use crate::raft::peers::peer_status;
 use crate::raft::peers::peer_status::StatusRequests;
@@ -320,7 +320,7 @@ impl Parts {
     fn unknown_outcome(&self, error: &dyn std::error::Error) -> ProposeError {
         ProposeError::Failed(Error::Unavailable {
             what: group_name(self.options.group),
-            reason: error.to_string(),
+            reason: reason_of(error),
             outcome: Outcome::Unknown,
         })
     }

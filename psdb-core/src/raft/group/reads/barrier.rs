@@ -33,10 +33,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::env::{Env, Task, task};
 use crate::raft::config::RaftConfig;
-use crate::raft::engine::Raft;
 use crate::raft::engine::members::{group_name, leads};
+use crate::raft::engine::{Raft, reason_of};
 use crate::raft::log::store::LogStore;
-use crate::raft::proposer::{Gate, ProposeError};
+use crate::raft::proposer::{Gate, NO_MAJORITY, ProposeError};
 use crate::types::{Error, GroupId, NodeId, Outcome, PlantedBug, is_planted};
 
 type ReadCaller = oneshot::Sender<Result<(), ProposeError>>;
@@ -218,7 +218,10 @@ impl BarrierTask {
                 let leader = forward.leader_node.map(|member| member.address());
                 return Err(ProposeError::NotLeader(leader));
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_)))) => {
+                NO_MAJORITY.into()
+            }
+            Ok(Err(RaftError::Fatal(error))) => reason_of(&error),
             Err(_elapsed) => format!("no quorum answered within {:?}", self.round_timeout),
         };
         Err(ProposeError::Failed(Error::Unavailable {
