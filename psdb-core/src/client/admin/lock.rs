@@ -3,7 +3,7 @@
 //! While a claim waits, the client sends it again and again under one request id. The masters hold
 //! each request open until the lock is granted or the request's time is nearly over. The claim's
 //! place in the queue is part of their metadata, so it survives a change of leader. The place is
-//! lost when the client does not ask for 15 s.
+//! good for 15 s, and a request in the second half of that time renews it.
 //!
 //! Invariant: however often a claim is sent, it is one claim, and it is granted at most once.
 //!
@@ -147,7 +147,7 @@ impl Lock {
     /// It costs one entry in the masters' log, and one more for each 7.5 s of waiting. The client's
     /// timeout applies to the masters' answers and not to the wait. Dropping the future withdraws
     /// the claim, also if it was granted in the meantime. Under an idempotency key it stays for a
-    /// retry: its place for 15 s, and a lease until that ends.
+    /// retry: its place for 5 to 15 s, and a lease until that ends.
     ///
     /// # Errors
     ///
