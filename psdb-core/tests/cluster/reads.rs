@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use psdb_core::client::{Group, StaleReads};
 use psdb_core::cluster::invariants::Invariants;
+use psdb_core::codec::frame;
+use psdb_core::protocol::{Reply, ShardRequest};
 use psdb_core::query::Aggregate;
 use psdb_core::raft::Role;
-use psdb_core::{Cluster, Database, Document, DocumentId, Error, ShardId, Value};
+use psdb_core::transport::{Message, Service};
+use psdb_core::{Address, Cluster, Database, Document, DocumentId, Error, GroupId, ShardId, Value};
 use serde_json::json;
 
 use crate::support::writers::DELAY;
@@ -104,18 +107,25 @@ async fn a_stale_read_survives_its_leader_for_as_long_as_it_may_be_old() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_followers_says_so_in_plain_words() {
     let cluster = three_and_three(58).shards(1).start().await.expect("starts");
-    let notes = cluster.client().create_database("notes").await.expect("creates");
-    let id = notes.insert_one(&json!({})).await.expect("inserts").id;
+    cluster.client().create_database("notes").await.expect("creates");
+    let database = cluster.client().get_database("notes").await.expect("exists").id;
     cluster.settle(TIMEOUT).await.expect("settles");
+    let mut leader = None;
     for (worker, status) in cluster.shard_status(ShardId(0)).await {
-        if status.role != Role::Leader {
-            cluster.crash(&worker).await.expect("crashes");
+        match status.role {
+            Role::Leader => leader = Some(Address::from(&*worker)),
+            _ => cluster.crash(&worker).await.expect("crashes"),
         }
     }
 
-    let notes = cluster.client().with_timeout(Duration::from_millis(500)).database("notes");
-    let error = notes.get(&id).await.expect_err("there is no quorum");
-    assert!(error.to_string().contains("its leader cannot reach most replicas"), "{error}");
+    // A client also asks the followers, and may report their failure instead.
+    let body = frame::encode(&ShardRequest::Get { database, ids: Vec::new() });
+    let group = GroupId::of_shard(ShardId(0));
+    let message = Message { service: Service::Shard, group, timeout: TIMEOUT, body };
+    let reply = cluster.transport("client").call(&leader.expect("one leads"), message).await;
+    let reply: Reply<()> = frame::decode(&reply.expect("answers")).expect("decodes");
+    let Reply::Failed(error) = reply else { panic!("{reply:?}") };
+    assert_eq!(error.to_string(), "shard 0 is unavailable: its leader cannot reach most replicas");
 }
 
 /// Enough documents that every shard needs several pages.
@@ -279,7 +289,7 @@ async fn reads_stay_linearizable_while_an_only_replica_moves() {
             // The old replica does not get the entry that removes it.
             let only_the_new_one_votes = replicas
                 .get(to)
-                .is_some_and(|new| new.voters.values().map(psdb_core::Address::as_str).eq([to]));
+                .is_some_and(|new| new.voters.values().map(Address::as_str).eq([to]));
             if replicas.len() == 2 && only_the_new_one_votes && cut_off_at.is_none() {
                 // The new replica leads. Neither it nor the master can tell the old one.
                 cluster.partition(&[&from], &[to, "master-1"]);
