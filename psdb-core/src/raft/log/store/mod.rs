@@ -311,18 +311,17 @@ impl LogStore {
 
     /// Purges the entries that neither the engine nor a checkpoint needs.
     fn purge_if_allowed(&self) -> Result<(), StorageError> {
-        let through = {
-            let mut log = self.log.lock();
-            let Some(through) = log.purge_requested.min(log.purge_allowed) else { return Ok(()) };
-            if Some(through) <= log.purged {
-                return Ok(());
-            }
-            let kept = log.tail.split_off(&(through.index + 1));
-            log.set_tail(kept);
-            log.purged = Some(through);
-            log.last = log.last.max(log.purged);
-            through
-        };
+        // The engine and a checkpoint may purge at the same time. The lock is held until the record
+        // is queued, because the shared log refuses a lower floor after a higher one.
+        let mut log = self.log.lock();
+        let Some(through) = log.purge_requested.min(log.purge_allowed) else { return Ok(()) };
+        if Some(through) <= log.purged {
+            return Ok(());
+        }
+        let kept = log.tail.split_off(&(through.index + 1));
+        log.set_tail(kept);
+        log.purged = Some(through);
+        log.last = log.last.max(log.purged);
 
         // No caller waits for this record. If a power loss destroys it, the next start replays
         // more.

@@ -3,6 +3,7 @@
 //! bound.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::storage::RaftLogStorageExt;
 use openraft::{CommittedLeaderId, EntryPayload};
@@ -71,6 +72,25 @@ fn a_slow_follower_reads_old_entries_a_message_at_a_time_without_filling_memory(
         let (_wal, mut store) = open(&disk).await;
         assert!(store.log.lock().tail_bytes <= TAIL, "a restart keeps to the bound as well");
         assert_eq!(store.try_get_log_entries(..).await.unwrap(), all);
+    });
+}
+
+#[test]
+fn purges_of_several_threads_reach_the_log_in_order() {
+    run(async {
+        let (_wal, mut store) = open(&SimDisk::new()).await;
+        store.purge(log_id(1, 1_000_000)).await.unwrap();
+        let next = AtomicU64::new(1);
+        let purge = || {
+            for _ in 0..10_000 {
+                store.allow_purge(Some(log_id(1, next.fetch_add(1, Ordering::Relaxed)))).unwrap();
+            }
+        };
+        std::thread::scope(|threads| {
+            for _ in 0..4 {
+                threads.spawn(purge);
+            }
+        });
     });
 }
 
