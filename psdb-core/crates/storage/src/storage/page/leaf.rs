@@ -192,8 +192,26 @@ impl Page {
 
         let left = self.with_cells(&cells, 0..cut, None);
         let right = self.with_cells(&cells, cut..cells.len(), None);
-        let separator = separator(left.key(left.count() - 1), right.key(0)).to_vec();
+        let separator = right.separator_after(&left).to_vec();
         Halves { left, separator, right }
+    }
+
+    /// The separator between this leaf and its left neighbour.
+    pub(in crate::storage) fn separator_after(&self, left: &Page) -> &[u8] {
+        separator(left.key(left.count() - 1), self.key(0))
+    }
+
+    /// Appends its entries to the last of `leaves`. Begins another leaf whenever that one has no
+    /// room, or uses `full_bytes`.
+    pub(in crate::storage) fn pack_into(&self, leaves: &mut Vec<Page>, full_bytes: usize) {
+        for cell in (0..self.count()).map(|at| self.cell(at)) {
+            let last = leaves.last_mut().filter(|last| last.used() < full_bytes);
+            if !last.is_some_and(|last| last.insert_cell(last.count(), cell)) {
+                let mut leaf = Page::leaf(self.generation());
+                assert!(leaf.insert_cell(0, cell), "an empty leaf has room for any entry");
+                leaves.push(leaf);
+            }
+        }
     }
 
     /// Adds the entries of the right neighbour. The caller has checked that there is room.

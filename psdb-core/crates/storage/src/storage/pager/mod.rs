@@ -99,7 +99,7 @@ pub(super) struct Pager {
     write_lock: Mutex<(), rank::PageWriting>,
     /// The length of the file, in bytes.
     end: AtomicU64,
-    /// The end of what was written since [`Pager::begin_cut`], in bytes.
+    /// The end of the last [`Pager::begin_cut`], or of what was written since then, in bytes.
     written_end: AtomicU64,
     /// A bit for each page, for [`Pager::was_scanned`]. If the file has grown much, pages share
     /// one.
@@ -195,6 +195,11 @@ impl Pager {
             Some(page) => Ok(page),
             None => self.load(pointer),
         }
+    }
+
+    /// As [`Pager::get`], but a page that is read does not enter the cache.
+    pub(super) fn peek(&self, pointer: Pointer) -> Result<Arc<Page>, StorageError> {
+        self.cache.get(self.key(pointer.id)).map_or_else(|| self.read(pointer).map(Arc::new), Ok)
     }
 
     /// Returns several pages for a scan. Their memory is loaded in parallel.
@@ -559,17 +564,17 @@ impl Pager {
         synced.map_err(|error| self.fail(StorageError::io("sync", &self.path, error)))
     }
 
-    /// Begins a cut of the file. [`Pager::cut`] keeps what is written from now on.
-    pub(super) fn begin_cut(&self) {
-        self.written_end.store(0, Ordering::Relaxed);
+    /// Begins a cut of the file to `page_count` pages.
+    pub(super) fn begin_cut(&self, page_count: u32) {
+        self.written_end.store(PageId(page_count).offset(), Ordering::Relaxed);
     }
 
-    /// Cuts the file to `page_count` pages, the number when the cut was begun. Pages written since
-    /// then stay. Does nothing if the file is not longer.
-    pub(super) fn cut(&self, page_count: u32) -> Result<(), StorageError> {
+    /// Finishes the cut that was begun last. Pages written since then stay. Does nothing if the
+    /// file is not longer.
+    pub(super) fn cut(&self) -> Result<(), StorageError> {
         self.check_usable()?;
         let _write_guard = self.write_lock.lock();
-        let end = PageId(page_count).offset().max(self.written_end.load(Ordering::Relaxed));
+        let end = self.written_end.load(Ordering::Relaxed);
         if self.end.fetch_min(end, Ordering::Relaxed) <= end {
             return Ok(());
         }
@@ -630,8 +635,8 @@ mod tests {
         assert!(other.secure(50 * PAGE));
 
         pager.write_bytes(&[1; PAGE_BYTES], 69 * PAGE).unwrap();
-        pager.begin_cut();
-        pager.cut(62).unwrap();
+        pager.begin_cut(62);
+        pager.cut().unwrap();
         assert_eq!(pager.missing_bytes(62), 2 * PAGE);
     }
 

@@ -10,8 +10,13 @@
 //! [`Store::compact`] does all this in one call. An owner that has other work calls the steps one
 //! by one, with changes in between. Each step is bounded and leaves the store valid.
 //!
-//! Invariant: a place is cut off only if no checkpoint that recovery could take uses it. So a file
-//! may be shorter than its superblock says. The missing pages are free.
+//! A walk of [`Store::begin_packing`] before these steps frees the space inside leaves (`pack`).
+//!
+//! Invariants:
+//! 1. A place is cut off only if no checkpoint that recovery could take uses it. So a file may be
+//!    shorter than its superblock says. The missing pages are free.
+//! 2. A step reads its leaves and values before it changes a page. So damage there ends the walk,
+//!    but does not poison the store.
 //!
 //! The owner decides when to compact, with [`Store::is_roomy`].
 
@@ -19,16 +24,21 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
+use super::insert::Step;
+use super::value::{chain_pages, read_chain};
 use super::{Root, Shared, Store};
 use crate::storage::StorageError;
 use crate::storage::freelist::FIRST_PAGE;
-use crate::storage::page::{OVERFLOW_BYTES, PageId, Pointer, Value, ValueCell};
+use crate::storage::page::{OVERFLOW_BYTES, Page, PageId, Pointer, Value, ValueCell};
 
 /// A compaction is not worth the work for this many free pages (4 MiB) or fewer.
 const MIN_FREE_PAGES: u64 = 512;
 /// How many pages one step of [`Store::compact`] moves or cuts off.
 const STEP_PAGES: usize = 1_024;
+/// For this many used pages, one free place is left for the copies of branches above moved pages.
+const PAGES_PER_BRANCH: u32 = 128;
 
 /// The size of a file before and after it was compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,23 +49,43 @@ pub struct Compacted {
     pub pages_after: u64,
 }
 
-/// A walk over all trees that moves pages towards the file's beginning.
-#[derive(Clone, Debug)]
+/// A walk over all trees that moves pages towards the file's beginning, or packs leaves.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Compaction {
-    /// Pages from this one on are moved.
-    end: PageId,
+    goal: Goal,
     /// The tree where the walk continues.
     tree: Bytes,
     /// The key where the walk continues.
     key: Vec<u8>,
 }
 
+impl Compaction {
+    /// Whether it packs leaves.
+    #[doc(hidden)]
+    pub fn is_packing(&self) -> bool {
+        matches!(self.goal, Goal::Pack { .. })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Goal {
+    /// Moves the pages from this one on.
+    Move { end: u32 },
+    /// Packs leaves where that frees one in so many.
+    Pack { one_in: usize },
+}
+
 /// The result of one step of the walk.
-struct Moved {
+pub(super) struct Moved {
     /// How many pages the step has read.
-    pages: usize,
+    pub(super) pages: usize,
     /// The key where the walk continues in this tree; `None` at the end of the tree.
-    next: Option<Vec<u8>>,
+    pub(super) next: Option<Vec<u8>>,
+}
+
+impl Moved {
+    /// The tree has nothing to do for the walk.
+    pub(super) const END: Moved = Moved { pages: 1, next: None };
 }
 
 /// A cut of the file's end that has begun. If it is not finished, the file stays longer than
@@ -64,8 +94,8 @@ struct Moved {
 #[doc(hidden)]
 pub struct Cut {
     shared: Arc<Shared>,
-    /// The new number of pages, if any page is cut off.
-    end: Option<u32>,
+    /// Whether any page is cut off.
+    is_shorter: bool,
     /// Whether no page that may be cut off is left at the end of the file.
     is_complete: bool,
 }
@@ -77,8 +107,8 @@ impl Cut {
     ///
     /// [`StorageError::Io`] when the disk refuses. The store is poisoned then.
     pub fn finish(self) -> Result<bool, StorageError> {
-        if let Some(end) = self.end {
-            self.shared.pager.cut(end)?;
+        if self.is_shorter {
+            self.shared.pager.cut()?;
         }
         Ok(!self.is_complete)
     }
@@ -98,6 +128,13 @@ impl Store {
         let pages = self.freelist.page_count();
         let free = self.freelist.available() as u64;
         free > MIN_FREE_PAGES && free > u64::from(pages) / one_in
+    }
+
+    /// Whether a snapshot is older than the last two checkpoints. It would keep the old places of
+    /// the pages that a compaction replaces.
+    #[doc(hidden)]
+    pub fn has_long_reader(&self) -> bool {
+        self.shared.eras.now().oldest_generation().is_some_and(|taken| taken + 2 <= self.generation)
     }
 
     /// Moves pages from the end of the file to free places and cuts the file. Takes several
@@ -137,13 +174,22 @@ impl Store {
     /// As for [`Store::insert`].
     pub fn begin_compaction(&mut self) -> Result<Compaction, StorageError> {
         self.begin_write()?;
-        let mut end = PageId(FIRST_PAGE + self.freelist.used().len() as u32);
-        if !self.secure_room() {
+        let used = FIRST_PAGE + self.freelist.used().len() as u32;
+        let end = if self.secure_room() {
+            used.saturating_add(used / PAGES_PER_BRANCH)
+        } else {
             // No place gets free without checkpoints. So the places are for the pages that have
             // none on disk.
-            end = end.max(PageId(self.shared.pager.stored_pages()));
-        }
-        Ok(Compaction { end, tree: Bytes::new(), key: Vec::new() })
+            used.max(self.shared.pager.stored_pages())
+        };
+        Ok(Compaction { goal: Goal::Move { end }, tree: Bytes::new(), key: Vec::new() })
+    }
+
+    /// Begins a walk that packs neighbouring leaves wherever that frees one in `one_in` of them.
+    /// The file grows by the packed leaves until checkpoints have freed the old ones.
+    #[doc(hidden)]
+    pub fn begin_packing(one_in: usize) -> Compaction {
+        Compaction { goal: Goal::Pack { one_in }, tree: Bytes::new(), key: Vec::new() }
     }
 
     /// Continues a walk for about `pages` pages, or more if a value is long. Returns whether there
@@ -166,8 +212,11 @@ impl Store {
                 walk.key = Vec::new();
             }
 
-            let moved = self.move_leaf(walk, pages - seen);
-            let moved = moved.map_err(|error| self.shared.pager.fail(error))?;
+            let at = (&walk.tree[..], &walk.key[..]);
+            let moved = match walk.goal {
+                Goal::Move { end } => self.move_leaf(at, PageId(end), pages - seen)?,
+                Goal::Pack { one_in } => self.pack_window(at, one_in)?,
+            };
             seen += moved.pages;
             match moved.next {
                 Some(key) => walk.key = key,
@@ -198,34 +247,89 @@ impl Store {
         self.begin_write()?;
         let before = self.freelist.page_count();
         let after = self.freelist.cut(pages as u32);
-        self.shared.pager.begin_cut();
+        self.shared.pager.begin_cut(after);
 
         let is_complete = ((before - after) as usize) < pages;
-        let end = (after < before).then_some(after);
-        Ok(Cut { shared: self.shared.clone(), end, is_complete })
+        Ok(Cut { shared: self.shared.clone(), is_shorter: after < before, is_complete })
     }
 
-    /// Moves the leaf at the walk's key, the branches above it, and the chains of its long values
-    /// from that key on. Stops after about `limit` pages of chains.
-    fn move_leaf(&mut self, walk: &Compaction, limit: usize) -> Result<Moved, StorageError> {
-        let root = self.root(&walk.tree);
-        let Some(top) = root.page else { return Ok(Moved { pages: 1, next: None }) };
+    /// Moves the leaf of `key`, the branches above it, and the chains of its long values from that
+    /// key on. Stops after about `limit` pages of chains.
+    fn move_leaf(
+        &mut self,
+        (tree, key): (&[u8], &[u8]),
+        end: PageId,
+        limit: usize,
+    ) -> Result<Moved, StorageError> {
+        let root = self.root(tree);
+        let Some(top) = root.page else { return Ok(Moved::END) };
 
         // Find the leaf. The next one begins at the separator to its right.
         let mut next = None;
-        let (path, place) = self.descend(top, &walk.key, |branch, at| {
+        let (path, place) = self.descend(top, key, |branch, at| {
             if at < branch.count() {
                 next = Some(branch.key(at).to_vec());
             }
         })?;
 
-        let from = place.at.unwrap_or_else(|at| at);
-        let (mut child, mut moved) = self.move_chains(place.leaf, from, walk.end, limit)?;
+        // Find the entries whose chains have to move.
+        let leaf = self.shared.pager.get(place.leaf)?;
+        let mut entries = Vec::new();
+        let mut chained = 0;
+        for at in place.at.unwrap_or_else(|at| at)..leaf.count() {
+            let Value::Chain { length, head } = leaf.value(at) else { continue };
+            if chained >= limit {
+                next = Some(leaf.key(at).to_vec());
+                break;
+            }
+            let pages = chain_pages(&self.shared.pager, length, head)?;
+            chained += pages.len();
+            entries.extend(pages.iter().any(|pointer| pointer.id >= end).then_some(at));
+        }
 
-        // Correct the pointers in the branches above.
-        let mut old = place.leaf;
+        let page = self.move_chains((place.leaf, &leaf), &entries, end);
+        let page = page.and_then(|new| self.move_branches(path, (place.leaf, new), end));
+        let page = page.map_err(|error| self.shared.pager.fail(error))?;
+        self.set_root(tree, Root { page: Some(page), ..root });
+        Ok(Moved { pages: 1 + chained, next })
+    }
+
+    /// Moves a leaf and the chains of these entries. Returns the pointer to its new place.
+    fn move_chains(
+        &mut self,
+        (pointer, leaf): (Pointer, &Page),
+        entries: &[usize],
+        end: PageId,
+    ) -> Result<Pointer, StorageError> {
+        let mut own = self.move_page(pointer, end)?;
+        for &at in entries {
+            let Value::Chain { length, head: old } = leaf.value(at) else { continue };
+            if (length as usize).div_ceil(OVERFLOW_BYTES) > self.freelist.available() {
+                continue;
+            }
+
+            let value = read_chain(&self.shared.pager, length, old)?;
+            let head = self.add_chain(&value)?;
+            self.free_chain(length, old)?;
+
+            own = self.own(own)?;
+            let cell = ValueCell::new(leaf.key(at), Value::Chain { length, head });
+            let fits = self.shared.pager.update(own.id, |page| page.put_entry(at, &cell, true));
+            assert!(fits, "the new cell is as long as the old one");
+        }
+        Ok(own)
+    }
+
+    /// Moves the branches above a leaf that was at `old`, and corrects their pointers. Returns the
+    /// new root page.
+    fn move_branches(
+        &mut self,
+        path: Vec<Step>,
+        (mut old, mut child): (Pointer, Pointer),
+        end: PageId,
+    ) -> Result<Pointer, StorageError> {
         for step in path.into_iter().rev() {
-            let mut branch = self.move_page(step.branch, walk.end)?;
+            let mut branch = self.move_page(step.branch, end)?;
             if child.id != old.id {
                 branch = self.own(branch)?;
                 self.shared.pager.update(branch.id, |page| page.set_child(step.at, child));
@@ -233,48 +337,7 @@ impl Store {
             old = step.branch;
             child = branch;
         }
-
-        self.set_root(&walk.tree, Root { page: Some(child), ..root });
-        moved.next = moved.next.or(next);
-        Ok(moved)
-    }
-
-    /// Moves a leaf and the chains of its values from the `from`-th on. When these have `limit`
-    /// pages, the rest is left for the next step.
-    fn move_chains(
-        &mut self,
-        pointer: Pointer,
-        from: usize,
-        end: PageId,
-        limit: usize,
-    ) -> Result<(Pointer, Moved), StorageError> {
-        let page = self.shared.pager.get(pointer)?;
-        let mut own = self.move_page(pointer, end)?;
-        let mut chained = 0;
-        for at in from..page.count() {
-            let Value::Chain { length, head } = page.value(at) else { continue };
-            if chained >= limit {
-                return Ok((own, Moved { pages: chained, next: Some(page.key(at).to_vec()) }));
-            }
-            chained += 1 + length as usize / OVERFLOW_BYTES;
-
-            let pages = super::value::chain_pages(&self.shared.pager, length, head)?;
-            if pages.iter().all(|pointer| pointer.id < end)
-                || pages.len() > self.freelist.available()
-            {
-                continue;
-            }
-
-            let value = super::value::read_chain(&self.shared.pager, length, head)?;
-            let head = self.add_chain(&value)?;
-            self.free_chain(length, pages[0])?;
-
-            own = self.own(own)?;
-            let cell = ValueCell::new(page.key(at), Value::Chain { length, head });
-            let fits = self.shared.pager.update(own.id, |page| page.put_entry(at, &cell, true));
-            assert!(fits, "the new cell is as long as the old one");
-        }
-        Ok((own, Moved { pages: 1 + chained, next: None }))
+        Ok(child)
     }
 
     /// Moves a page if it is at `end` or behind it, and there is a free place before it. Returns

@@ -20,7 +20,7 @@
 //! the checkpoint: by the next change, or by the owner between changes (`ahead`).
 //!
 //! - `open`, `draft`, `compact`: opening, making and shrinking a file. `catalog`: its trees.
-//! - `growth`: whether the disk has room for the pages.
+//! - `pack`: fewer leaves for the same entries. `growth`: whether the disk has room for the pages.
 //! - `dropped`: trees that disappear at once and are freed little by little.
 //! - `insert`, `remove`: the writer's walks. `copy_on_write`: which pages it may change in place.
 //!   `spare_pages`: memory for its copies.
@@ -54,6 +54,7 @@ mod growth;
 mod insert;
 mod leaves;
 mod open;
+mod pack;
 mod read;
 mod remove;
 mod salvage;
@@ -238,6 +239,12 @@ impl Store {
     #[doc(hidden)]
     pub fn distinct_changed_pages(&self) -> u64 {
         self.changed_pages - self.repeated_pages
+    }
+
+    /// Whether an error has stopped all further changes.
+    #[doc(hidden)]
+    pub fn is_poisoned(&self) -> bool {
+        self.shared.pager.check_usable().is_err()
     }
 
     /// How many bytes the file will grow when all its pages are written.

@@ -1,11 +1,10 @@
 //! Removing: entries, and whole trees.
 //!
 //! An empty leaf is freed. A page that is less than a quarter full is merged with a neighbour if
-//! both fit into one page with some room left. Entries are not moved between neighbours otherwise,
-//! so two pages that do not fit into one are half full on average. A branch without children is
-//! freed.
+//! both fit into one page with some room left. Entries are not moved between neighbours otherwise.
+//! A branch without children is freed.
 //!
-//! **See also:** `page` for what happens inside a page.
+//! **See also:** `page` for what happens inside a page; `pack` for the sparse leaves that are left.
 
 use super::insert::Step;
 use super::{Root, Store};
@@ -73,6 +72,16 @@ impl Store {
         self.shrink(path, leaf, Rest::Nothing)
     }
 
+    /// The same for the branch `old`, which has lost children and is at `pointer` now.
+    pub(super) fn shrink_above_branch(
+        &mut self,
+        path: Vec<Step>,
+        old: Pointer,
+        (pointer, used): (Pointer, usize),
+    ) -> Result<Option<Pointer>, StorageError> {
+        self.shrink(path, old, Rest::Page { pointer, used })
+    }
+
     /// Walks up from a page from which something was removed, and corrects the branches. Returns
     /// the new root page.
     fn shrink(
@@ -108,7 +117,7 @@ impl Store {
         at: usize,
         child: Rest,
     ) -> Result<Rest, StorageError> {
-        let children = self.shared.pager.with(branch, Page::children)?;
+        let (children, level) = self.shared.pager.with(branch, |it| (it.children(), it.level()))?;
         match child {
             Rest::Nothing if children == 1 => {
                 self.free(branch)?;
@@ -119,7 +128,11 @@ impl Store {
                 self.shared.pager.update(branch.id, |page| page.set_child(at, pointer));
                 if used < MIN_USED && children > 1 {
                     let left = if at + 1 < children { at } else { at - 1 };
-                    self.merge_children(branch, left)?;
+                    // After ascending removals only the left neighbour is sparse. Leaves are packed
+                    // later, but branches are not.
+                    if !self.merge_children(branch, left)? && level > 1 && left == at && at > 0 {
+                        self.merge_children(branch, at - 1)?;
+                    }
                 }
             }
         }
@@ -128,7 +141,8 @@ impl Store {
     }
 
     /// Merges child `at` with the next one, if both fit into one page. The writer owns the branch.
-    fn merge_children(&mut self, branch: Pointer, at: usize) -> Result<(), StorageError> {
+    /// Returns whether they fit.
+    fn merge_children(&mut self, branch: Pointer, at: usize) -> Result<bool, StorageError> {
         let pager = &self.shared.pager;
         let (left, right, separator) = pager
             .with(branch, |page| (page.child(at), page.child(at + 1), page.key(at).to_vec()))?;
@@ -138,7 +152,7 @@ impl Store {
             return Err(pager.corrupt(right.id, "it is not on the level of its neighbours"));
         }
         if pager.with(left, |page| page.merged_size(&separator, &right_page))? > MAX_MERGED {
-            return Ok(());
+            return Ok(false);
         }
 
         let own = self.own(left)?;
@@ -151,7 +165,7 @@ impl Store {
             page.set_child(at, own);
             page.remove_child(at + 1);
         });
-        Ok(())
+        Ok(true)
     }
 
     /// Frees root branches that have a single child. Returns the new root page.

@@ -86,6 +86,11 @@ impl Era {
         self.snapshots.last().map(|taken| taken.era)
     }
 
+    /// The generation in which the oldest snapshot was taken.
+    pub(super) fn oldest_generation(&self) -> Option<u64> {
+        self.snapshots.first().map(|taken| taken.generation)
+    }
+
     /// Whether the snapshot of `era` exists.
     pub(in crate::storage) fn has_snapshot(&self, era: u64) -> bool {
         self.snapshots.binary_search_by_key(&era, |taken| taken.era).is_ok()

@@ -7,6 +7,7 @@
 //! - `damage`: flipped bytes, misplaced pages, lost writes.
 //! - `salvage`: reading and repairing damaged files.
 //! - `space`: free pages are used again, and the file shrinks.
+//! - `packing`: sparse leaves become few, and the estimate of that is right.
 //! - `threads`: readers and checkpoints beside the writer.
 //! - `format`: the dumps in `docs/format.md`.
 //! - `golden`: readable scripts of splits, merges, free pages and recovery.
@@ -20,6 +21,7 @@ mod failure;
 mod format;
 mod golden;
 mod model;
+mod packing;
 mod salvage;
 mod space;
 mod threads;

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::storage::checkpoint::Checkpoint;
+use crate::storage::store::Compaction;
 use crate::storage::store::ahead::Surplus;
 
 #[derive(Clone, Debug)]
@@ -22,6 +23,8 @@ enum Operation {
     Reopen,
     Close,
     Compact,
+    /// Takes the next step of a walk that packs leaves.
+    Pack,
 }
 
 fn operation() -> impl Strategy<Value = Operation> {
@@ -40,6 +43,7 @@ fn operation() -> impl Strategy<Value = Operation> {
         1 => Just(Operation::Reopen),
         1 => Just(Operation::Close),
         1 => Just(Operation::Compact),
+        6 => Just(Operation::Pack),
     ]
 }
 
@@ -56,6 +60,7 @@ struct Run {
     ahead: Option<(Surplus, bool)>,
     /// The expected content of the last durable checkpoint.
     durable: Trees,
+    packing: Compaction,
     count: u64,
 }
 
@@ -74,6 +79,7 @@ impl Run {
             owner_writes_ahead,
             ahead: None,
             durable: Trees::new(),
+            packing: Store::begin_packing(16),
             count: 0,
         }
     }
@@ -124,6 +130,11 @@ impl Run {
             Operation::Reopen => self.reopen(false),
             Operation::Close => self.reopen(true),
             Operation::Compact => self.compact(),
+            Operation::Pack => {
+                if !store.move_some(&mut self.packing, 8).unwrap() {
+                    self.packing = Store::begin_packing(16);
+                }
+            }
         }
     }
 

@@ -303,3 +303,20 @@ fn a_compaction_works_beside_changes() {
         assert_eq!(contents(&store.snapshot()), expected);
     }
 }
+
+/// A cut is finished without the owner's lock, so another one can begin before that.
+#[test]
+fn a_late_cut_keeps_the_pages_that_were_written_since() {
+    let disk = disk();
+    let (mut store, _) = open(&disk).unwrap();
+    fill(&mut store, 500, 0);
+    store.remove_tree(b"t").unwrap();
+    let late = store.begin_cut(1_000).unwrap();
+
+    fill(&mut store, 500, 1);
+    store.checkpoint(b"").unwrap();
+    store.cut_some(1_000).unwrap();
+    late.finish().unwrap();
+    drop(store);
+    assert!(Store::check_file(&disk, path()).unwrap().is_sound());
+}
