@@ -28,6 +28,7 @@
 //! the writer copies the live entries of the oldest segment to the end of the log. So one slow
 //! stream does not keep all segments. While the disk is nearly full, segments are small, none is
 //! prepared, and a log of any length counts as long. So purged entries soon return their room.
+//! The owner of an idle log gets that room back with a `trim`.
 //!
 //! Invariants:
 //! 1. `done(Ok)` is called only when the records are durable, and in the order of submission.
@@ -57,6 +58,7 @@ mod salvage;
 mod scrub;
 mod segment;
 mod streams;
+mod trim;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -209,6 +211,7 @@ struct Shared {
     forgotten: BTreeSet<u64>,
     /// The segments up to this one have to go, because one of them is damaged.
     evacuated: AtomicU64,
+    trim: trim::Trim,
     /// The error that has ended the writer.
     failure: watch::Sender<Option<StorageError>>,
     /// Watches the callers that write a batch on their own threads.
@@ -258,6 +261,7 @@ impl Wal {
             env: env.clone(),
             forgotten: recovered.forgotten,
             evacuated: AtomicU64::new(0),
+            trim: trim::Trim::default(),
             failure: watch::Sender::new(None),
             stalls: StallWatch::default(),
         });

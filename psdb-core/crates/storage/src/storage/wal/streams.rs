@@ -148,6 +148,21 @@ impl Streams {
         self.segments.front().map_or(0, |oldest| oldest.number)
     }
 
+    /// The number of the newest segment.
+    pub(super) fn newest(&self) -> u64 {
+        self.newest_place().segment
+    }
+
+    /// The bytes of all batches in the segments.
+    pub(super) fn bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// The encoded bytes of the live entries.
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.entry_index.bytes()
+    }
+
     /// The first segment from `number` on, and the offset at which its last batch ends; 0 if it has
     /// only its checkpoint.
     pub(super) fn segment_from(&self, number: u64) -> Option<(u64, u64)> {
@@ -254,8 +269,8 @@ impl Streams {
     /// `evacuated` is always worth the work.
     pub(super) fn repeatable(&self, limit: u64, room: DiskRoom, evacuated: u64) -> Option<u64> {
         let oldest = self.segments.front().filter(|_| self.segments.len() > 1)?;
-        let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
-        let is_sparse = || 2 * self.entry_index.bytes() <= bytes;
+        let bytes = self.bytes();
+        let is_sparse = || 2 * self.live_bytes() <= bytes;
         let copied = 2 * self.entry_index.bytes_in(oldest.number);
         let is_worth = if oldest.number <= evacuated {
             true

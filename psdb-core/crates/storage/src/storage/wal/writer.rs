@@ -251,7 +251,7 @@ impl Writer {
             };
 
             // Maintain the files while no caller waits.
-            if self.segment.number <= self.evacuated() && !self.room.is_critical() {
+            if self.segment.number <= self.leaving() && !self.room.is_critical() {
                 self.begin_segment()?;
             }
             self.repeat_oldest()?;
@@ -279,17 +279,22 @@ impl Writer {
         self.shared.evacuated.load(Ordering::Relaxed)
     }
 
+    /// The last segment that has to go, because of damage or of a trim.
+    fn leaving(&self) -> u64 {
+        self.evacuated().max(self.shared.trim.last_segment())
+    }
+
     /// Whether the files need work after a batch.
     fn needs_maintenance(&self) -> bool {
         let has_old_segment = {
             let streams = self.shared.streams.lock();
             streams
                 .removable()
-                .or(streams.repeatable(self.options.log_bytes, self.room, self.evacuated()))
+                .or(streams.repeatable(self.options.log_bytes, self.room, self.leaving()))
                 .is_some()
         };
         has_old_segment
-            || self.segment.number <= self.evacuated()
+            || self.segment.number <= self.leaving()
             || self.unprepared().is_some()
             || self.room.is_nearly_full() && self.spare.filled() > 0
             || self.spare.lacks(self.segment.number + 1, self.spare_due())
@@ -413,6 +418,9 @@ impl Writer {
         }
 
         let (bytes, chain) = checkpoint.finish(salt, self.chain);
+        if self.segment.number <= self.shared.trim.last_segment() {
+            self.spare.discard(&**self.env.disk())?;
+        }
         let filled = self.spare.filled();
         let spare = self.spare.take(number);
         self.segment = Segment::create(&**self.env.disk(), &self.dir, header, bytes, spare)?;
@@ -432,7 +440,7 @@ impl Writer {
     fn repeat_oldest(&mut self) -> Result<(), StorageError> {
         let (oldest, live) = {
             let streams = self.shared.streams.lock();
-            let oldest = streams.repeatable(self.options.log_bytes, self.room, self.evacuated());
+            let oldest = streams.repeatable(self.options.log_bytes, self.room, self.leaving());
             let Some(oldest) = oldest else { return Ok(()) };
             (oldest, streams.live_in(oldest).take(REPEATED_RUNS).collect::<Vec<_>>())
         };
@@ -507,7 +515,7 @@ impl Writer {
             let is_damaged = number <= self.evacuated();
             if is_damaged && !disk.exists(&path) {
                 // That is its damage.
-            } else if !is_damaged
+            } else if number > self.leaving()
                 && !self.room.is_nearly_full()
                 && self.spare.recycle(disk, number, next, capacity)?
             {
@@ -529,11 +537,11 @@ impl Writer {
         self.prepared.filter(|prepared| *prepared < needed && self.usual_bytes < BULK_BYTES)
     }
 
-    /// Adds zeros to the segment that the log was opened with: about as many as the log has written
-    /// since then.
+    /// Adds zeros to a segment that had no complete spare: about as many as the log has written
+    /// since it was opened or trimmed.
     fn prepare_segment(&mut self) -> Result<(), StorageError> {
         let Some(from) = self.unprepared() else { return Ok(()) };
-        let written = self.shared.stats.lock().bytes;
+        let written = self.shared.trim.bytes_since(self.shared.stats.lock().bytes);
         let step = written.clamp(preallocation::OPENING_BYTES, preallocation::SYNC_BYTES);
         let to = self.capacity(0).min(self.segment.len + step);
         self.prepared = Some(to);

@@ -5,6 +5,7 @@
 //! - `group_commit`: many callers share few syncs, and are answered in order.
 //! - `at_once`: a caller writes a brief batch itself.
 //! - `segments`: new segments, removed segments, and a crash during either.
+//! - `trimming`: an idle log returns its space.
 //! - `crash`: power loss at every sync and at every other operation, compared with a model.
 //! - `damage`: flipped bytes, missing segments, forged batches.
 //! - `repair`: what a damaged log still has, and how it becomes whole.
@@ -25,6 +26,7 @@ mod model;
 mod reading;
 mod repair;
 mod segments;
+mod trimming;
 
 use std::collections::BTreeMap;
 use std::future::Future;
