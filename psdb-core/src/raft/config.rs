@@ -25,7 +25,7 @@ pub struct RaftConfig {
     /// How many entries after the last snapshot the next one is taken; 10,000.
     pub snapshot_after: u64,
     /// How many entries before a snapshot stay in the log, for followers that are a little behind;
-    /// 1,000.
+    /// 1,000. A compaction purges those that all members have.
     pub keep_entries: u64,
     /// How many bytes these entries may have together; 64 MiB. Fewer are kept if they are large.
     pub keep_bytes: u64,

@@ -70,6 +70,11 @@ pub(crate) fn page_file(group: GroupId) -> String {
     format!("g{}.psdb", group.0)
 }
 
+/// Returns the name of the file that says where a compaction of the page file continues.
+pub(crate) fn walk_file(group: GroupId) -> String {
+    format!("g{}-compaction", group.0)
+}
+
 /// Returns the group whose page file has this name.
 pub(crate) fn group_of(name: &str) -> Option<GroupId> {
     let number = name.strip_prefix('g')?.strip_suffix(".psdb")?;
@@ -109,6 +114,10 @@ pub(crate) fn remove_given_up(
     group: GroupId,
 ) -> Result<(), StorageError> {
     let failed = |error| StorageError::io("remove files of a group in", dir, error);
+    let walk = dir.join(walk_file(group));
+    if disk.exists(&walk) {
+        disk.remove(&walk).map_err(failed)?;
+    }
     if has_page_file(disk, dir, group)? {
         let nameless = dir.join(format!("g{}-given-up.part", group.0));
         disk.rename(&dir.join(page_file(group)), &nameless).map_err(failed)?;

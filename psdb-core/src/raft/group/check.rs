@@ -16,9 +16,9 @@ use futures_util::future::join_all;
 
 use super::{Group, Parts};
 use crate::protocol::ReplicaCheck;
-use crate::raft::engine::LogId;
 use crate::raft::engine::members::other_voters;
 use crate::raft::engine::role_watch::RoleWatch;
+use crate::raft::engine::{LogId, Membership};
 use crate::raft::network::message::{RaftReply, RaftRequest, StatusRequest};
 use crate::raft::state::state_machine::StateMachine;
 use crate::transport::BoxFuture;
@@ -53,28 +53,20 @@ impl Parts {
     fn check(&self, time: Duration) -> BoxFuture<'_, ReplicaCheck> {
         Box::pin(async move {
             let (group, from) = (self.options.group, self.options.node);
-            let members = RoleWatch::new(&self.raft).now().members.as_ref().clone();
-            let request = &StatusRequest { from, time: None, members };
-            let ask = |(node, logged): (_, Address)| async move {
-                let address = self.links.addresses.moved(group, node, &logged);
-                let link = self.links.link(node, logged.clone());
-                let reply = link.request(RaftRequest::Status(request.clone()), time / 2).await;
-                (address.unwrap_or(logged), reply)
-            };
-            let asked = other_voters(&request.members, from).into_iter().map(ask);
+            let members = RoleWatch::new(&self.raft).now().members;
 
             let mut goal = None;
             let mut unreachable = Vec::new();
-            for (address, reply) in join_all(asked).await {
+            for (address, reply) in self.ask_voters(&members, time / 2).await {
                 match reply {
-                    Ok(RaftReply::PeerStatus(peer)) => goal = goal.max(peer.committed),
+                    Some(RaftReply::PeerStatus(peer)) => goal = goal.max(peer.committed),
                     // Its node answers, and says itself that this replica does not run.
-                    Ok(_) => {}
-                    Err(_) => unreachable.push(address),
+                    Some(_) => {}
+                    None => unreachable.push(address),
                 }
             }
 
-            let has_vote = request.members.voter_ids().any(|voter| voter == from);
+            let has_vote = members.voter_ids().any(|voter| voter == from);
             // Without its page file it would not survive a restart. The look begins the repair.
             let reached =
                 async { !self.applier.look_for_deletion().await && self.reach(goal).await };
@@ -82,6 +74,24 @@ impl Parts {
             let has_caught_up = reached.unwrap_or(false) || is_planted(PlantedBug::LagInEntries);
             ReplicaCheck { group, has_vote, has_caught_up, unreachable }
         })
+    }
+
+    /// Asks the other voters for their status. Returns the address of each, and its reply if one
+    /// came within `time`.
+    pub(super) async fn ask_voters(
+        &self,
+        members: &Membership,
+        time: Duration,
+    ) -> Vec<(Address, Option<RaftReply>)> {
+        let (group, from) = (self.options.group, self.options.node);
+        let request = &StatusRequest { from, time: None, members: members.clone() };
+        let ask = |(node, logged): (_, Address)| async move {
+            let address = self.links.addresses.moved(group, node, &logged);
+            let link = self.links.link(node, logged.clone());
+            let reply = link.request(RaftRequest::Status(request.clone()), time).await;
+            (address.unwrap_or(logged), reply.ok())
+        };
+        join_all(other_voters(members, from).into_iter().map(ask)).await
     }
 
     /// Waits until this replica has the entry `goal`, may lead, and has applied all that it knows

@@ -57,6 +57,7 @@ use crate::raft::peers::{MemberStatus, PeerStatuses};
 use crate::raft::proposer::{ProposeError, Proposer, Written};
 use crate::raft::repair::Repair;
 use crate::raft::state::applier::Applier;
+use crate::raft::state::compactor::Compactor;
 use crate::raft::state::level::GroupCommand;
 use crate::raft::state::scope::ScopedId;
 use crate::raft::state::sessions::Recall;
@@ -135,6 +136,7 @@ struct Parts {
     barrier: ReadBarrier,
     receiver: Receiver,
     repair: Repair,
+    compactor: Compactor,
     collector: Collector,
     elections: Arc<Elections>,
     wal: Wal,

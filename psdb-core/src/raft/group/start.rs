@@ -34,7 +34,7 @@ use crate::raft::proposer::{Gate, Proposer};
 use crate::raft::repair::Repair;
 use crate::raft::solo;
 use crate::raft::state::applier::Applier;
-use crate::raft::state::compactor::compact_when_roomy;
+use crate::raft::state::compactor::Compactor;
 use crate::raft::state::machine::MachineKind;
 use crate::raft::state::sessions::SessionLimits;
 use crate::raft::state::state_machine::StateMachine;
@@ -192,8 +192,8 @@ fn run(
         Elections::start(&options, engine, probation.clone(), gate, has_led);
     let purges = links.retention.start(raft.clone(), log.clone(), applier.snapshots());
     let checkpoints = env.spawn(checkpoint_when_due(applier.clone(), raft.clone()));
-    let compactor = compact_when_roomy(env.clone(), applier.clone(), raft.clone());
-    let compactor = env.spawn(compactor);
+    let compactor = Compactor::new(applier.clone());
+    let compactions = env.spawn(compactor.clone().run(raft.clone()));
 
     // Reports of the other members.
     let peer_statuses = PeerStatuses::default();
@@ -214,6 +214,7 @@ fn run(
 
     Arc::new(Parts {
         repair,
+        compactor,
         options,
         raft,
         applier,
@@ -232,7 +233,7 @@ fn run(
         links,
         disk_space_task: DiskSpaceTask::new(),
         is_stopping: AtomicBool::new(false),
-        _owned: (heartbeats, [campaigns, checkpoints, purges, compactor, peers]),
+        _owned: (heartbeats, [campaigns, checkpoints, purges, compactions, peers]),
     })
 }
 

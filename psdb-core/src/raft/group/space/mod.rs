@@ -13,9 +13,10 @@
 //! because the engine sees its refusals as failed messages.
 //!
 //! **See also:** `admission`, the follower's side; `large_write` for writes beyond the reserve;
-//! `pacing` for the disk space that deletions need.
+//! `pacing` for the disk space that deletions need; `compaction` for the space that they leave.
 
 pub(super) mod admission;
+pub(in crate::raft) mod compaction;
 mod large_write;
 pub(in crate::raft) mod pacing;
 

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::{Applier, Shared, index_of, public_error};
 use crate::raft::engine::{LogId, SnapshotMeta};
-use crate::raft::state::compactor::{compact_closed, shrink_in_memory};
+use crate::raft::state::compactor::closing::{compact_closed, shrink_in_memory};
 use crate::raft::state::replica::{FrozenState, ReplicaState};
 use crate::raft::state::state_machine::StateError;
 use crate::storage::{self, StorageError};
@@ -147,7 +147,7 @@ impl Shared {
     }
 
     /// Makes the last state durable. If no other member may need entries, it is written to both
-    /// superblocks, so that the whole log can go, and a small page file is compacted. The caller
+    /// superblocks, so that the whole log can go, and the page file is compacted. The caller
     /// has the turn.
     fn last_checkpoints(&self) -> Result<(), StateError> {
         let is_alone = self.replica.read().membership().nodes().count() == 1;
@@ -179,7 +179,7 @@ impl Shared {
             if replica.purgeable_up_to()? != replica.applied() {
                 return Ok(());
             }
-            replica.move_pages(|trees| compact_closed(trees, room)).map(drop)
+            replica.move_pages(|trees| compact_closed(trees, &self.place, room)).map(drop)
         })
     }
 }

@@ -1,0 +1,350 @@
+//! Compacts page files: returns the disk space of deleted data to the system, while the group
+//! works.
+//!
+//! A page file does not shrink by itself: its free pages are used for the next writes to it. The
+//! compactor frees the rest of dropped trees, packs sparse leaves, and then moves pages
+//! (`storage::store::compact`). Each step locks the replica for itself, so entries wait for one
+//! step at most.
+//!
+//! | the replica | is compacted if this much of its file is unused | its leaves are packed |
+//! |---|---|---|
+//! | is busy | half | no |
+//! | has a nearly full disk | a sixteenth, or twice its share of the reserve | no |
+//! | is idle | an eighth | where they are sparse |
+//! | is asked | one page in 64 | wherever that frees a page |
+//! | is closed (`closing`) | an eighth, or a sixteenth of a small file | where they are sparse |
+//!
+//! Invariants:
+//! 1. A compaction changes only where entries are. So each replica compacts its file at any time,
+//!    and the states of all replicas stay equal.
+//! 2. One compaction of a file runs at a time.
+//!
+//! **See also:** `retention`, which frees the old segments of the log; `worker::compaction`, which
+//! finds the idle replicas.
+
+pub(super) mod closing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Mutex as Turn;
+
+use super::applier::Applier;
+use super::give_back::{pages_in, step_pages};
+use super::integrity::Grade;
+use super::state_machine::StateError;
+use crate::env::Instant;
+use crate::raft::engine::Raft;
+use crate::storage::store::{Compaction, Cut, PageUse};
+use crate::storage::{DiskRoom, Snapshot, StorageError, Store};
+use crate::types::LogIndex;
+
+/// The file of a busy replica is compacted when one page in two is free.
+pub(crate) const ONE_HALF: u64 = 2;
+/// While the disk is nearly full, one free page in 16 is enough.
+pub(crate) const ONE_SIXTEENTH: u64 = 16;
+/// A caller may have to wait for a compaction only if it frees more pages than this: 4 MiB.
+const ROOMY_PAGES: u64 = 512;
+/// About how many free pages a file needs for its checkpoints.
+const WORKING_PAGES: u64 = 32;
+
+const IDLE: Threshold = Threshold { one_in: 8, pages: 2 * WORKING_PAGES };
+const ASKED: Threshold = Threshold { one_in: 64, pages: WORKING_PAGES / 2 };
+/// For one more walk of a compaction that has begun.
+const AGAIN: Threshold = Threshold { one_in: 32, pages: WORKING_PAGES };
+
+/// Leaves are sparse if packing frees one in three. Inserts in random order leave them fuller.
+const SPARSE_ONE_IN: usize = 3;
+/// A walk packs more than the sparse leaves, so that the next estimate finds none.
+const PACKED_ONE_IN: usize = 4;
+const ASKED_ONE_IN: usize = 16;
+
+/// How many pages one step frees, moves or cuts off. These are 256 KiB, and each page may have to
+/// be read first.
+const STEP_PAGES: usize = 32;
+/// How many pages (32 MiB) a walk may replace before checkpoints free their old places.
+const UNSAVED_PAGES: u64 = 4_096;
+
+/// How long the compactor waits after a compaction, or after it found that readers still use
+/// deleted pages. Also how often it checks a file to which nothing is written.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The shortest such wait while the disk is nearly full and entries are applied.
+const URGENT_INTERVAL: Duration = Duration::from_millis(500);
+/// How long an idle replica waits after a compaction that did not shrink its file.
+const FUTILE_INTERVAL: Duration = Duration::from_mins(5);
+
+/// How long a compaction waits for the end of readers, and how often it checks that.
+const READER_TIMEOUT: Duration = Duration::from_secs(2);
+const READER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Why a compaction has left unused space in a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Hindrance {
+    /// A reader would keep the old pages, so the file would only grow.
+    Reader,
+    /// The disk has no room for the copies of one step.
+    FullDisk,
+}
+
+/// The end of some work; `Ok(None)` if nothing has hindered it.
+type Ended = Result<Option<Hindrance>, StateError>;
+
+/// Work is worth it for more than one page in `one_in`, and more than `pages`.
+#[derive(Clone, Copy)]
+struct Threshold {
+    one_in: u64,
+    pages: u64,
+}
+
+impl Threshold {
+    fn is_met(self, gained: u64, all: u64) -> bool {
+        gained > self.pages.max(all / self.one_in)
+    }
+}
+
+/// The compactor of one replica. Clones are the same one.
+#[derive(Clone)]
+pub(crate) struct Compactor {
+    applier: Applier,
+    turn: Arc<Turn<Option<IdleLook>>>,
+}
+
+/// The replica as it was after its file was last looked at because it was idle.
+#[derive(Clone, Copy)]
+struct IdleLook {
+    applied: LogIndex,
+    /// Until then, new entries are no reason for another look.
+    rests_until: Instant,
+}
+
+impl Compactor {
+    pub(crate) fn new(applier: Applier) -> Compactor {
+        Compactor { applier, turn: Arc::default() }
+    }
+
+    /// Compacts the page file whenever so much of it is free that this cannot wait for idle time.
+    pub(crate) async fn run(self, raft: Raft) {
+        let applier = &self.applier;
+        let env = &applier.place().env;
+        let is_due = || {
+            let pages = applier.page_use();
+            applier.needs_compaction()
+                || is_hoarded(pages.free(), applier.room())
+                || applier.waits_for_room() && pages.available > 0
+        };
+        loop {
+            while !is_due() {
+                let _elapsed = env.timeout(CHECK_INTERVAL, applier.compaction_due()).await;
+            }
+
+            let turn = self.turn.lock().await;
+            let began = env.instant();
+            let before = (applier.applied(), applier.page_use().all);
+            let one_in = if applier.is_disk_full() { ONE_SIXTEENTH } else { ONE_HALF };
+            if let Err(error) = self.shrink(Threshold { one_in, pages: ROOMY_PAGES }).await {
+                applier.note_error(&error);
+            }
+            drop(turn);
+            // This lets the log of the deleted data go.
+            if raft.checkpoint().await.is_err() {
+                return;
+            }
+
+            // Writes may wait for the next compaction. But it gets at most half of the time, and it
+            // is of no use before something has changed.
+            let ended = env.instant();
+            let pause = ended.elapsed_since(began).clamp(URGENT_INTERVAL, CHECK_INTERVAL);
+            env.sleep(pause).await;
+            while env.instant().elapsed_since(ended) < CHECK_INTERVAL {
+                let has_changed = applier.applied() > before.0 || applier.page_use().all < before.1;
+                if has_changed && applier.is_disk_full() {
+                    break;
+                }
+                env.sleep(pause).await;
+            }
+        }
+    }
+
+    /// Compacts the page file as far as possible.
+    pub(crate) async fn compact_now(&self) -> Ended {
+        let _turn = self.turn.lock().await;
+        self.compact(Some(ASKED_ONE_IN), ASKED).await
+    }
+
+    /// Compacts the page file of an idle replica, if that is worth the work.
+    pub(crate) async fn compact_idle(&self) -> Result<(), StateError> {
+        let mut last = self.turn.lock().await;
+        let applier = &self.applier;
+        let env = &applier.place().env;
+        if applier.page_use().all <= IDLE.pages || applier.integrity().grade() != Grade::Whole {
+            return Ok(());
+        }
+
+        let applied = applier.applied();
+        if last.is_some_and(|last| applied == last.applied || env.instant() < last.rests_until)
+            || self.has_long_reader().await?
+        {
+            return Ok(());
+        }
+
+        // A walk would end at the damage that makes an estimate fail.
+        let estimate = |trees: Snapshot| Ok(trees.packable_pages(SPARSE_ONE_IN).unwrap_or(0));
+        let packable = applier.move_pages_then(|trees| Ok(trees.snapshot()), estimate);
+        let packable = packable.await?.unwrap_or(0);
+        let pages = applier.page_use();
+        let mut rests_until = env.instant();
+        if IDLE.is_met(pages.free() + packable, pages.all) {
+            let packs = AGAIN.is_met(packable, pages.all - pages.free());
+            if self.compact(packs.then_some(PACKED_ONE_IN), AGAIN).await?.is_some() {
+                // A hindrance can end without a new entry.
+                return Ok(());
+            }
+            if applier.page_use().all >= pages.all {
+                rests_until = env.instant() + FUTILE_INTERVAL;
+            }
+        }
+        *last = Some(IdleLook { applied, rests_until });
+        Ok(())
+    }
+
+    /// Packs leaves where that frees one in `packing`, and then shrinks the file.
+    async fn compact(&self, packing: Option<usize>, first: Threshold) -> Ended {
+        self.free_dropped().await?;
+        let mut hindrance = self.free_old_places().await?;
+        if let (Some(one_in), None) = (packing, hindrance) {
+            hindrance = self.finish(Store::begin_packing(one_in)).await?;
+        }
+
+        // Some copies of branches may find no free place before the new end. A second round moves
+        // them.
+        for threshold in [first, AGAIN] {
+            if hindrance != Some(Hindrance::Reader) {
+                self.shrink(threshold).await?;
+                hindrance = self.await_readers().await?.or(hindrance);
+            }
+        }
+        Ok(hindrance)
+    }
+
+    /// Makes the old places of all replaced pages available.
+    async fn free_old_places(&self) -> Ended {
+        self.applier.give_back().await?;
+        if self.applier.waits_for_room() {
+            return Ok(Some(Hindrance::FullDisk));
+        }
+        self.await_readers().await
+    }
+
+    /// Waits briefly for the end of the readers that are older than the last two checkpoints.
+    async fn await_readers(&self) -> Ended {
+        let env = &self.applier.place().env;
+        let deadline = env.instant() + READER_TIMEOUT;
+        while self.has_long_reader().await? {
+            if env.instant() >= deadline {
+                return Ok(Some(Hindrance::Reader));
+            }
+            env.sleep(READER_INTERVAL).await;
+        }
+        Ok(None)
+    }
+
+    async fn has_long_reader(&self) -> Result<bool, StateError> {
+        Ok(self.applier.move_pages(|trees| Ok(trees.has_long_reader())).await? == Some(true))
+    }
+
+    async fn free_dropped(&self) -> Result<(), StateError> {
+        let step = |trees: &mut Store| trees.free_dropped(STEP_PAGES);
+        while self.applier.move_pages(step).await? == Some(true) {}
+        Ok(())
+    }
+
+    /// Moves pages and cuts the file, if enough pages are free and as long as the replica runs.
+    async fn shrink(&self, threshold: Threshold) -> Result<(), StateError> {
+        let applier = &self.applier;
+        self.free_dropped().await?;
+        let (room, pages) = (applier.room(), applier.page_use());
+        let is_worth = threshold.is_met(pages.free(), pages.all) || is_hoarded(pages.free(), room);
+        if !is_worth && !applier.waits_for_room() {
+            return Ok(());
+        }
+
+        // Checkpoints make freed pages usable. Then pages move from the end of the file to these.
+        applier.checkpoint_again(2).await?;
+        let waits_for_room = applier.waits_for_room();
+        let begin = move |trees: &mut Store| {
+            let walk = trees.begin_compaction()?;
+            let PageUse { all, available, retired, .. } = trees.page_use();
+            let is_needed = is_hoarded(available + retired, room) || waits_for_room;
+            Ok((walk, threshold.is_met(available, all) || is_needed && available > 0))
+        };
+        let Some((walk, true)) = applier.move_pages(begin).await? else { return Ok(()) };
+        self.finish(walk).await?;
+
+        // After more checkpoints the end of the file is free, and can be cut off.
+        applier.checkpoint_again(3).await?;
+        let cut = || applier.move_pages_then(|trees| trees.begin_cut(STEP_PAGES), Cut::finish);
+        while cut().await? == Some(true) {}
+        applier.checkpoint_again(1).await
+    }
+
+    /// Takes the steps of a walk, as long as the replica runs and the disk has room.
+    async fn finish(&self, mut walk: Compaction) -> Ended {
+        let applier = &self.applier;
+        loop {
+            match pace(&walk, applier.room(), applier.page_use()) {
+                Pace::Step => {}
+                Pace::GiveBack => {
+                    if let Some(hindrance) = self.free_old_places().await? {
+                        return Ok(Some(hindrance));
+                    }
+                }
+                Pace::Stop => return Ok(Some(Hindrance::FullDisk)),
+            }
+            let step = move |trees: &mut Store| Ok((take_step(trees, &mut walk)?, walk));
+            let Some((true, rest)) = applier.move_pages(step).await? else { return Ok(None) };
+            walk = rest;
+        }
+    }
+}
+
+/// What a walk does next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Step,
+    /// It takes two checkpoints before its step, so that the step finds free places.
+    GiveBack,
+    /// The disk has no room for a step.
+    Stop,
+}
+
+/// Limits by how much packing lets a file grow. Other walks use only free places.
+fn pace(walk: &Compaction, room: DiskRoom, pages: PageUse) -> Pace {
+    let step = STEP_PAGES as u64;
+    let can_grow = pages_in(room.free_bytes.saturating_sub(room.reserve_bytes / 2)) >= step;
+    let allowed = if can_grow { step_pages(room, pages).clamp(step, UNSAVED_PAGES) } else { step };
+    if !walk.is_packing() || pages.available >= step {
+        Pace::Step
+    } else if pages.retired + pages.held >= allowed {
+        Pace::GiveBack
+    } else if can_grow {
+        Pace::Step
+    } else {
+        Pace::Stop
+    }
+}
+
+/// Continues a walk. Returns whether there is more to do.
+///
+/// A page that cannot be read ends the walk, and the store reports it to `integrity`. The replica
+/// still serves its other pages.
+fn take_step(trees: &mut Store, walk: &mut Compaction) -> Result<bool, StorageError> {
+    match trees.move_some(walk, STEP_PAGES) {
+        Err(_) if !trees.is_poisoned() => Ok(false),
+        stepped => stepped,
+    }
+}
+
+/// Whether a nearly full disk needs this many free pages of one file back.
+fn is_hoarded(free_pages: u64, room: DiskRoom) -> bool {
+    room.is_nearly_full() && free_pages > 2 * pages_in(room.share_bytes()) + WORKING_PAGES
+}
