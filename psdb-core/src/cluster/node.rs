@@ -145,7 +145,9 @@ impl Handler for NodeHandler {
                 self.worker.is_none()
                     || !matches!(
                         frame::decode(&message.body),
-                        Ok(MasterRequest::GetActivity | MasterRequest::CheckWorker)
+                        Ok(MasterRequest::GetActivity
+                            | MasterRequest::CheckWorker
+                            | MasterRequest::Compact { .. })
                     )
             }
             Service::Shard => false,

@@ -202,7 +202,7 @@ impl Core {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
             // Every master answers the first six itself (`Shared::master_message`), and workers
-            // the next four. No envelope has the last one.
+            // the next five. No envelope has the last one.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
             | MasterRequest::GetSession
@@ -213,6 +213,7 @@ impl Core {
             | MasterRequest::Survey { .. }
             | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::GetActivity
+            | MasterRequest::Compact { .. }
             | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
         }
     }

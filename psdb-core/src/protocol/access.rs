@@ -441,6 +441,7 @@ impl MasterRequest {
             MasterRequest::AddMaster { .. } => (Operation::AddMaster, ""),
             MasterRequest::RemoveMaster { .. } => (Operation::RemoveMaster, ""),
             MasterRequest::FinishUpgrade => (Operation::FinishUpgrade, ""),
+            MasterRequest::Compact { .. } => (Operation::Compact, ""),
             MasterRequest::GetActivity => (Operation::Activity, ""),
             MasterRequest::GetSession => (Operation::Session, ""),
             MasterRequest::ListWorkers => (Operation::ListWorkers, ""),

@@ -14,7 +14,7 @@ use super::owner::RequestOwner;
 use super::release::NodeRelease;
 use super::shard_recovery::{RecoveryDecision, ShardRecovery};
 use super::survey::{Recovery, WorkerSurvey};
-use super::{IndexDefinition, NodeCheck, TokenMark, WorkerActivity};
+use super::{CompactedWorker, IndexDefinition, NodeCheck, TokenMark, WorkerActivity};
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -467,6 +467,11 @@ pub enum MasterRequest {
         /// Their addresses.
         masters: Vec<Address>,
     },
+    /// Makes the worker that is asked compact its files. Release 0.1.2 cannot read it.
+    Compact {
+        /// A random number. A request that repeats it waits for the same compaction.
+        id: u64,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -532,4 +537,6 @@ pub enum MasterResponse {
     Checked(Box<NodeCheck>),
     /// The answer to [`MasterRequest::RecoverShards`].
     RecoveryDecided(Box<RecoveryDecision>),
+    /// The answer to [`MasterRequest::Compact`]; `None` while the compaction goes on.
+    Compacted(Option<CompactedWorker>),
 }

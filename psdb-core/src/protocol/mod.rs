@@ -11,6 +11,7 @@ mod backup;
 pub(crate) mod calls;
 mod change;
 mod commit;
+mod compaction;
 mod constraint;
 mod definition;
 mod envelope;
@@ -49,6 +50,7 @@ pub use commit::{
     Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,
     Progress, Work,
 };
+pub use compaction::CompactedWorker;
 pub(crate) use constraint::VIOLATOR_EXAMPLES;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use constraint::{ConstraintRequest, ConstraintResponse};

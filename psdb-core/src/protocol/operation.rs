@@ -247,6 +247,8 @@ operations! {
     Restore: Admin, Short, Administers;
     /// Adds the users of a backup.
     RestoreUsers: Cluster, Short, Administers;
+    /// Returns the unused disk space of all workers.
+    Compact: Cluster, Query, Administers;
 }
 
 impl Operation {

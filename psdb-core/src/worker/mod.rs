@@ -29,6 +29,7 @@ mod activity;
 mod backup;
 mod changes;
 mod commits;
+mod compaction;
 mod constraints;
 mod cursors;
 mod expiry;
@@ -163,6 +164,7 @@ struct Core {
     slow_queries: SlowQueries,
     activity: activity::Activity,
     freshness: Freshness,
+    compactions: compaction::Orders,
     /// Notified when there may be an index to build.
     to_build: Notify,
     /// A random number of this start. It distinguishes two starts with the same incarnation, as a
@@ -264,6 +266,7 @@ impl Worker {
             programs,
             slow_queries: SlowQueries::default(),
             freshness: Freshness::default(),
+            compactions: compaction::Orders::default(),
             to_build: Notify::new(),
             start,
             masters,
@@ -285,7 +288,8 @@ impl Worker {
         let heartbeats = core.env.spawn(heartbeat::run(core.clone()));
         let builder = core.env.spawn(index_builder::run(core.clone()));
         let recovery = core.env.spawn(transactions::recovery::run(core.clone()));
-        *self.tasks.lock() = vec![heartbeats, builder, recovery];
+        let compactions = core.env.spawn(compaction::run(core.clone()));
+        *self.tasks.lock() = vec![heartbeats, builder, recovery, compactions];
     }
 
     /// Waits until the worker has followed a map, and has tried to start its replicas.
@@ -494,6 +498,9 @@ impl Core {
             }
             Ok(MasterRequest::GetActivity) => {
                 Ok(MasterResponse::Activity(Box::new(self.report_activity())))
+            }
+            Ok(MasterRequest::Compact { id }) => {
+                self.order_compaction(id, message.timeout / 2).await.map(MasterResponse::Compacted)
             }
             Ok(MasterRequest::Survey { adopt }) => {
                 self.survey(adopt).await.map(|survey| MasterResponse::Survey(Box::new(survey)))

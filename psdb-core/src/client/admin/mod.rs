@@ -3,6 +3,7 @@
 
 pub(super) mod access;
 mod activity;
+mod compaction;
 pub(super) mod constraints;
 pub(super) mod databases;
 mod expiry_note;

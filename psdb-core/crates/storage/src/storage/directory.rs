@@ -212,6 +212,13 @@ impl Directory {
         self.reserve_due.store(reserve.due(logged_bytes), Ordering::Relaxed);
     }
 
+    /// Measures the files of the log and the page files.
+    #[doc(hidden)]
+    pub async fn data_bytes(&self) -> u64 {
+        let (disk, path) = (self.env.disk().clone(), self.path.clone());
+        self.env.blocking(move || data_bytes(&*disk, &path)).await
+    }
+
     /// The node and the cluster that the directory belongs to.
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
