@@ -77,7 +77,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
         "Cluster",
         &[
             "status", "masters", "workers", "shards", "worker", "master", "shard", "upgrade",
-            "lock", "user", "verify",
+            "compact", "lock", "user", "verify",
         ],
     ),
     ("Faults", &["kill", "restart", "pause", "partition", "drop", "heal"]),
@@ -640,6 +640,14 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "'move' returns when the replica on TO votes and the one on FROM is deleted. Ctrl-C stops \
          only the waiting. 'lead' makes a worker that has a replica the leader.\n\n  \
          shard move 7 w1 w4\n  shard lead 7 w2",
+    ),
+    topic(
+        "compact",
+        "compact",
+        "return unused disk space now",
+        "Compacts the files of all databases on all workers, and shows their sizes before and \
+         after. Reads and writes go on. It reads all data, and needs little free space. Idle \
+         workers do most of this by themselves.\n\n  compact",
     ),
     topic(
         "lock",

@@ -71,6 +71,13 @@ impl Administration {
         })
     }
 
+    fn compact(&self, py: Python<'_>) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let workers = client.compact().await?;
+            Ok(data!(workers))
+        })
+    }
+
     fn add_master(&self, py: Python<'_>, name: String, address: String) -> PyResult<Call> {
         self.0.call(py, async move |it| Ok(it.add_master(&name, address.into()).await?.into()))
     }

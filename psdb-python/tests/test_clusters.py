@@ -26,6 +26,16 @@ def test_a_cluster_survives_one_node_and_says_when_it_has_lost_two(psdb_cluster)
         psdb_cluster.partition([one], ["no such node"])
 
 
+def test_compact_returns_the_space_of_deleted_documents(tmp_path):
+    with psdb.open(tmp_path / "data") as client:
+        notes = client.create("notes")
+        notes.insert_many({"n": n, "text": "x" * 1000} for n in range(2000))
+        notes.delete_many(lambda d: d["n"] % 10 > 0)
+        [worker] = client.compact()
+        assert 200_000 < worker["bytes_after"] < worker["bytes_before"] / 2
+        assert (worker["note"], notes.count()) == (None, 200)
+
+
 def test_status_and_changes_of_the_cluster():
     with psdb.cluster(masters=1, workers=2, shards=1, replicas=1) as cluster:
         [shard] = until(lambda: [it for it in cluster.status()["shards"] if it["leader"]])

@@ -236,6 +236,7 @@ methods! {
         MoveShard: MoveShard = MoveShardRequest() [shard, from, to]
             => "POST /v1/cluster/shards/{shard}/move";
         MoveLeader: MoveLeader = MoveLeaderRequest() [shard, to] => "POST /v1/cluster/move_leader";
+        Compact: Compact = CompactRequest() => "POST /v1/cluster/compact";
     }
     AccessService {
         Login: Login = LoginRequest(on user) => "POST /v1/login";

@@ -76,6 +76,7 @@ shards
 master add ID=HOST:1
 master remove ID
 upgrade finish
+compact
 worker drain ID
 worker remove ID
 shard move 1 FROM TO
@@ -198,6 +199,7 @@ fn in_rust(operation: Operation) -> Cell {
         O::AddMaster => call!(|client: &Client, at: Address| client.add_master(NAME, at)),
         O::RemoveMaster => call!(|client: &Client| client.remove_master(NAME)),
         O::FinishUpgrade => call!(|client: &Client| client.finish_upgrade()),
+        O::Compact => call!(|client: &Client| client.compact()),
         O::DrainWorker => call!(|client: &Client| client.drain_worker(NAME, true)),
         O::RemoveWorker => call!(|client: &Client| client.remove_worker(NAME)),
         O::MoveShard => {
@@ -336,6 +338,7 @@ fn in_python(operation: Operation) -> Cell {
         O::RemoveWorker => "client.remove_worker",
         O::MoveShard => "client.move_shard",
         O::MoveLeader => "client.move_leader",
+        O::Compact => "client.compact",
         O::Login => "psdb.connect",
         O::CreateUser => "users.create",
         O::ListUsers => "users.list",

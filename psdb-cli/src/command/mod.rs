@@ -148,6 +148,7 @@ pub(crate) enum Command {
     Import(Import),
     Export(Export),
     Backup(Backup),
+    Compact,
     Workers,
     Masters,
     Shards {

@@ -57,6 +57,7 @@ impl Command {
             Command::Export(_) => Operation::Export,
             Command::Backup(Backup::Write { .. }) => Operation::Backup,
             Command::Backup(Backup::Restore { .. } | Backup::Abandon { .. }) => Operation::Restore,
+            Command::Compact => Operation::Compact,
             Command::Workers => Operation::ListWorkers,
             Command::Masters => Operation::ListMasters,
             Command::Shards { .. } => Operation::ListShards,
@@ -119,7 +120,7 @@ impl Command {
     pub(crate) fn changes_documents(&self) -> bool {
         match self {
             Command::Use { .. } => true,
-            Command::Member(_) | Command::Lock(_) | Command::User(_) => false,
+            Command::Member(_) | Command::Lock(_) | Command::User(_) | Command::Compact => false,
             _ => self.is_write(),
         }
     }

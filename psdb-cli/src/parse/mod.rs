@@ -182,6 +182,7 @@ impl Parser<'_> {
             "export" => Command::Export(self.export()?),
             "backup" => Command::Backup(self.backup()?),
             "restore" => Command::Backup(self.restore()?),
+            "compact" => Command::Compact,
             "workers" => Command::Workers,
             "masters" => Command::Masters,
             "shards" => Command::Shards { by_name: self.flag("--names")? },

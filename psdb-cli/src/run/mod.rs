@@ -14,6 +14,7 @@
 mod appearance;
 mod backup;
 mod cluster;
+mod compaction;
 mod console;
 mod constraints;
 mod databases;
@@ -225,6 +226,7 @@ impl Runner {
             Command::Import(import) => self.import(&import).await,
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,
+            Command::Compact => self.compact().await,
             Command::Workers => self.workers().await,
             Command::Masters => self.masters().await,
             Command::Shards { by_name } => self.shards(by_name).await,

@@ -12,6 +12,7 @@ from ._files import ImportOptions, import_options, imported
 from ._lock import Lock
 from ._reports import (
     BackupReport,
+    CompactedWorker,
     DatabaseInfo,
     ImportReport,
     LockInfo,
@@ -165,6 +166,10 @@ class Client(Scope):
     def status(self) -> Status:
         """Returns the nodes, the shards, and the problems with their advice."""
         return self._run(self._administration().status())
+
+    def compact(self) -> list[CompactedWorker]:
+        """Returns unused disk space to the system now. Reads and writes go on meanwhile."""
+        return self._run(self._administration().compact())
 
     def add_master(self, name: str, address: str) -> None:
         """Adds a running master with this peer address."""

@@ -183,6 +183,15 @@ class Status(TypedDict):
     shards: list[ShardInfo]
 
 
+class CompactedWorker(TypedDict):
+    """The disk space of a worker. `note` says why unused space is left."""
+
+    name: str
+    bytes_before: int
+    bytes_after: int
+    note: str | None
+
+
 class NodeInfo(TypedDict):
     """A node of a cluster in this process."""
 

@@ -143,6 +143,18 @@ impl ClusterService for Api {
         }
     }
 
+    async fn compact(&self, request: Request<v1::CompactRequest>) -> Answer<v1::CompactResponse> {
+        let client = self.admit(&request).await?;
+        let workers = client.compact().await.map_err(failed)?;
+        let workers = workers.into_iter().map(|worker| v1::CompactedWorker {
+            name: worker.name,
+            bytes_before: worker.bytes_before,
+            bytes_after: worker.bytes_after,
+            note: worker.note,
+        });
+        Ok(Response::new(v1::CompactResponse { workers: workers.collect() }))
+    }
+
     async fn move_shard(
         &self,
         request: Request<v1::MoveShardRequest>,

@@ -98,6 +98,7 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
         ("ClusterService/ListMasters", Vec::new()),
         ("ClusterService/ListWorkers", Vec::new()),
         ("ClusterService/ListShards", Vec::new()),
+        ("ClusterService/Compact", Vec::new()),
         ("ClusterService/AddMaster", Vec::new()),
         ("ClusterService/RemoveMaster", v1::RemoveMasterRequest { name: nobody() }.encode_to_vec()),
         (
@@ -467,6 +468,7 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::GetActivity, "cluster"),
         (MasterRequest::CheckMaster, "cluster"),
         (MasterRequest::CheckWorker, "cluster"),
+        (MasterRequest::Compact { id: 1 }, "cluster"),
         (MasterRequest::GetSession, "all"),
         (MasterRequest::GetRelease, "cluster"),
         (MasterRequest::IndexBefore { age: Duration::ZERO }, "all"),
