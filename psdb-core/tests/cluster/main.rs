@@ -11,6 +11,7 @@ mod bootstrap;
 mod busy_clients;
 mod claims;
 mod clocks;
+mod compaction;
 mod computed_changes;
 mod conditions;
 mod counts;

@@ -75,7 +75,7 @@ const EMBEDDED: [&str; 5] = [
 ];
 
 /// A database that was closed properly has all its documents, indexes and settings, also after this
-/// build has written to it.
+/// build has written to it and compacted it.
 #[tokio::test]
 async fn an_embedded_database_has_all_its_content() {
     for archive in EMBEDDED {
@@ -97,6 +97,7 @@ async fn check_embedded(archive: &str) {
         let extra = client.create_database(&format!("new{round}")).await.expect("creates");
         extra.insert_json(r#"{"_id": "new"}"#).await.expect("inserts");
         client.delete_database(extra.name()).await.expect("deletes");
+        client.compact().await.expect("compacts");
 
         cluster.close().await.expect("closes");
         check_files(&directory);
@@ -126,6 +127,7 @@ async fn check_killed(archive: &str) {
         check_database(&client.database(database), &lines(&expected, database)).await;
     }
 
+    client.compact().await.expect("compacts");
     let odd = client.database("odd");
     for id in &acknowledged {
         let found = odd.get(&DocumentId::from(*id)).await.expect("can be read");
@@ -204,6 +206,8 @@ async fn check_cluster(commit: &str, users: &[&str], lease: Lease) {
     assert!(granted.token() > token, "token {} after {token}", granted.token());
     assert!(nodes.now() >= expires_at, "granted at {:?}, before {expires_at:?}", nodes.now());
 
+    client.compact().await.expect("compacts");
+    check_content(&client, &expected).await;
     if names(&expected).iter().any(|name| name == "accounts") {
         check_constraints(&client, &expected).await;
         check_feed(&client, &expected).await;

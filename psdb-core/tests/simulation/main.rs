@@ -26,6 +26,7 @@
 mod activity;
 mod catalog;
 mod claims;
+mod compactions;
 mod counter;
 mod documents;
 mod feed;
@@ -240,6 +241,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let has_slow_reader = !changes && !has_flips && world.random_below(4) == 0;
     let slow_reader = if has_slow_reader { Some(slow_reader::start(&setting).await) } else { None };
     let members = changes.then(|| members::start(&setting));
+    let compactions = compactions::start(&setting);
 
     // Some faults last much longer than an election.
     let longest = Duration::from_secs(4 << world.random_below(2));
@@ -259,6 +261,7 @@ pub(crate) async fn mixed_workload(world: World) {
         .into_iter()
         .chain(lookups)
         .chain(members)
+        .chain(compactions)
         .chain(slow_reader)
         .chain([terms, activity])
     {

@@ -46,6 +46,7 @@ pub(crate) async fn embedded_workload(world: World) {
 }
 
 async fn run(stage: Stage, workload: u64) {
+    let _compactions = crate::compactions::start(&stage.setting);
     match workload {
         0..5 => Box::pin(lists::run(&stage)).await,
         5..7 => Box::pin(bank::run(&stage)).await,
