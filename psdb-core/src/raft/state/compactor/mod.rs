@@ -320,14 +320,17 @@ enum Pace {
 /// Limits by how much packing lets a file grow. Other walks use only free places.
 fn pace(walk: &Compaction, room: DiskRoom, pages: PageUse) -> Pace {
     let step = STEP_PAGES as u64;
-    let can_grow = pages_in(room.free_bytes.saturating_sub(room.reserve_bytes / 2)) >= step;
-    let allowed = if can_grow { step_pages(room, pages).clamp(step, UNSAVED_PAGES) } else { step };
     if !walk.is_packing() || pages.available >= step {
+        return Pace::Step;
+    }
+
+    // Like a deletion, packing may use three quarters of the reserve.
+    let usable = pages.available + pages_in(room.free_bytes.saturating_sub(room.reserve_bytes / 4));
+    let waiting = pages.retired + pages.held;
+    if usable >= step && waiting < step_pages(room, pages).clamp(step, UNSAVED_PAGES) {
         Pace::Step
-    } else if pages.retired + pages.held >= allowed {
+    } else if usable + waiting >= step {
         Pace::GiveBack
-    } else if can_grow {
-        Pace::Step
     } else {
         Pace::Stop
     }
