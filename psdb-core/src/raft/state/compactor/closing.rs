@@ -102,7 +102,7 @@ impl Closing<'_> {
         threshold.is_met(free, pages.all) || is_hoarded(free, self.room)
     }
 
-    /// Programs that write little take turns to pay for the estimate.
+    /// Decides at random whether to estimate. The chance grows with the pages that were written.
     fn may_estimate(&self) -> bool {
         let stats = self.trees.stats();
         stats.pages > ROOMY_PAGES

@@ -17,7 +17,7 @@
 //! Invariants:
 //! 1. A compaction changes only where entries are. So each replica compacts its file at any time,
 //!    and the states of all replicas stay equal.
-//! 2. One compaction of a file runs at a time.
+//! 2. While a replica runs, one compaction of its file runs at a time.
 //!
 //! **See also:** `retention`, which frees the old segments of the log; `worker::compaction`, which
 //! finds the idle replicas.

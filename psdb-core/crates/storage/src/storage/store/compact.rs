@@ -71,7 +71,7 @@ impl Compaction {
 enum Goal {
     /// Moves the pages from this one on.
     Move { end: u32 },
-    /// Packs leaves where that frees one in so many.
+    /// Packs leaves where that frees at least one leaf in `one_in`.
     Pack { one_in: usize },
 }
 

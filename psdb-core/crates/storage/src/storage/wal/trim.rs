@@ -4,7 +4,7 @@
 //! small segment and copies the live entries to it, so that all those files can go. The writer does
 //! that in steps between batches, as it does for a damaged segment (`scrub`).
 //!
-//! Invariant: a trim copies at most half as many bytes as the log has written for other reasons.
+//! Invariant: a segment is removed only after the copies of its live entries are durable.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! Packing leaves about as few pages as a fresh load of the same entries, also after a power loss,
+//! A packed tree has about as few pages as a fresh load of its entries, also after a power loss,
 //! and its estimate is near the truth. Damage ends a walk, but not the store.
 
 use super::*;
