@@ -16,7 +16,8 @@
 //! there. So just before a write its room is *promised*, and promises never do.
 //!
 //! The check runs with every write, so an answer of the system is used for 50 ms, or until the
-//! log, the page files and the claims have changed by an eighth of the reserve.
+//! log, the page files and the claims have changed by an eighth of the reserve. A refusal always
+//! asks the system again, because room may just have been made.
 //!
 //! **Not supported:** reserving space for one file only. Everything that fills the disk counts.
 //! What other processes claim is not known here.
@@ -278,6 +279,7 @@ impl Headroom {
     ///
     /// [`StorageError::DiskFull`], or [`StorageError::Io`] when the system does not answer.
     pub(super) fn check(&self, written: u64) -> Result<(), StorageError> {
+        self.last.lock().take_if(|last| last.room.is_nearly_full());
         let room @ DiskRoom { free_bytes, reserve_bytes, .. } = self.room(written)?;
         if room.is_nearly_full() {
             return Err(StorageError::DiskFull {
@@ -348,8 +350,12 @@ mod tests {
         assert!(error.starts_with(expected), "{error}");
 
         file.set_len(0).unwrap();
-        headroom.check(0).unwrap_err();
-        headroom.check(1_000 / REUSE_DIVISOR).unwrap();
+        headroom.check(0).expect("a refusal is not repeated from memory");
+
+        file.write_at(&[1; 15_000], 0).unwrap();
+        headroom.check(0).expect("the last answer is still used");
+        headroom.check(1_000 / REUSE_DIVISOR).unwrap_err();
+        file.set_len(0).unwrap();
 
         let one = headroom.claim();
         let other = headroom.claim();
