@@ -192,8 +192,8 @@ impl Client {
         Database::new(self, name)
     }
 
-    /// Waits until the nodes know of the queries and lock claims that were dropped. A process that
-    /// ends without this leaves their cursors, files and places there, until they expire.
+    /// Waits until the nodes know of the queries, snapshots, transactions and lock claims that have
+    /// ended. Without this, a process that exits leaves what they hold there, until it expires.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn queries_stopped(&self) {
         self.router.stopping.closed().await;

@@ -370,6 +370,22 @@ async fn a_snapshot_stays_as_it_was_for_longer_than_a_cursor() {
     assert!(matches!(unnamed, Err(Error::InvalidRequest { .. })));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_client_that_closes_leaves_no_lock_and_no_snapshot() {
+    let cluster = three_and_three(8).start().await.unwrap();
+    let client = cluster.client_named("leaving");
+    let plain = accounts(&client, 9).await;
+    let snapshot = client.snapshot(["accounts"]).await.unwrap();
+    client.transaction(async |tx| shift(&plain.within(&tx)).await).await.unwrap();
+    drop(snapshot);
+
+    client.queries_stopped().await;
+    cluster.partition(&["leaving"], &["worker-1", "worker-2", "worker-3"]);
+    assert_eq!(cluster.transactions().await.prepared, 0);
+    let workers = cluster.client().compact().await.unwrap();
+    assert!(workers.iter().all(|worker| worker.note.is_none()), "{workers:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_query_of_an_embedded_database_sees_half_of_one() {
     let cluster = Cluster::memory().await.unwrap();

@@ -1,5 +1,5 @@
 //! Notices: requests of transactions whose answers no caller waits for. If one is lost, the shard
-//! does the same by itself a little later.
+//! does the same by itself a little later. A client that closes waits briefly for its notices.
 
 use std::time::Duration;
 
@@ -27,13 +27,14 @@ impl Router {
     ) {
         let ending = lock.map(|lock| self.read_locks.add(lock));
         let (core, request) = (self.core(), ShardEnvelope::from(request));
+        let under_way = self.stopping.subscribe();
         let send = async move {
             let deadline = core.deadline(TIMEOUT);
             let _unheard = match at {
                 Some(at) => core.ask_replica(shard, &at, &request, deadline).await,
                 None => core.ask(shard, &request, deadline).await.map(|it| it.response),
             };
-            drop(ending);
+            drop((ending, under_way));
         };
         if let Some(task) = self.env().try_spawn(send) {
             task.detach();

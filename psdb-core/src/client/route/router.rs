@@ -86,7 +86,8 @@ pub(crate) struct RouterCore {
     pub(crate) reader_memory: ReaderMemory,
     pub(crate) reader_starts: ReaderStarts,
     pub(crate) snapshots: SnapshotRounds,
-    /// Each request that stops a query or a lock claim has a receiver of this, until it ends.
+    /// Each notice, and each request that stops a query or a lock claim, has a receiver of this
+    /// until it ends.
     pub(crate) stopping: tokio::sync::watch::Sender<()>,
 }
 
