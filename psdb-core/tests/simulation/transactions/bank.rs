@@ -1,11 +1,16 @@
 //! Clients move money between a few accounts. Every reader that is promised one moment sees the
 //! same total, and so does each backup, also if a worker fails while it is written.
 
+use std::future::poll_fn;
+use std::path::Path;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 
-use futures_util::future::join;
+use futures_util::FutureExt as _;
+use futures_util::future::{join, maybe_done};
 use psdb_core::Client;
-use psdb_core::env::SimDisk;
+use psdb_core::env::{Disk as _, SimDisk};
 use psdb_core::testing::bank_workload::Bank;
 
 use super::stage::{Stage, embedded};
@@ -35,13 +40,26 @@ pub(super) async fn run(stage: &Stage) {
             stage.setting.pause(100).await;
             let disk = Arc::new(SimDisk::new());
             let backup = stage.client().backup_to(DIRECTORY).on_disk(disk.clone());
+            let mut backup = maybe_done(backup.into_future());
+            let is_aimed = !stage.is_embedded && stage.one_in(2);
+            if is_aimed {
+                // A random moment rarely falls between the snapshots and their few documents.
+                poll_fn(|context| match backup.poll_unpin(context) {
+                    Poll::Pending if !has_begun_to_copy(&disk) => Poll::Pending,
+                    _ => Poll::Ready(()),
+                })
+                .await;
+            }
             let strike = async {
-                if stage.one_in(2) {
+                if is_aimed {
+                    stage.strike_worker().await;
+                } else if stage.one_in(2) {
                     stage.setting.pause(40).await;
                     stage.strike_worker().await;
                 }
             };
-            let (saved, ()) = join(backup.into_future(), strike).await;
+            join(&mut backup, strike).await;
+            let saved = Pin::new(&mut backup).take_output().expect("it has ended");
             backups.extend(saved.inspect_err(assert_no_mistake).ok().map(|_| disk));
             stage.setting.pause(6_000).await;
         }
@@ -60,4 +78,10 @@ pub(super) async fn run(stage: &Stage) {
     let judged = bank.judge(&stage.client()).await.expect("finds");
     judged.violation.as_ref().inspect(|violation| panic!("{violation}"));
     println!("bank: {judged:?}");
+}
+
+/// Whether a backup has its snapshots, and has opened the file of a shard.
+fn has_begun_to_copy(disk: &SimDisk) -> bool {
+    let names = disk.list(Path::new(DIRECTORY)).unwrap_or_default();
+    names.iter().any(|name| name.starts_with("documents-"))
 }
