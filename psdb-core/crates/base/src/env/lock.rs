@@ -194,6 +194,7 @@ order_of_locks! {
     PageChecksums: "The checksums of recently written pages.",
     PagerFailure: "Why a page file cannot be trusted any more.",
     CacheShard: "A part of the page cache.",
+    PageMap: "Where the pages of a file are.",
 
     // The environment.
     BorrowingTask: "Whether a thread polls a task that may run on the thread of a caller.",

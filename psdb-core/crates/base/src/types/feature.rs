@@ -56,6 +56,8 @@ pub enum Feature {
     MissingDocuments,
     /// A replica that does not lead can answer lookups.
     ReplicaLookups,
+    /// Page files have version 2, with compressed pages and packed arrays of floats.
+    Compression,
 }
 
 impl Feature {
@@ -82,7 +84,8 @@ impl Feature {
             | Feature::NamedFields
             | Feature::BoundedFeedPages
             | Feature::MissingDocuments
-            | Feature::ReplicaLookups => 5,
+            | Feature::ReplicaLookups
+            | Feature::Compression => 5,
         }
     }
 

@@ -108,11 +108,19 @@ pub enum PlantedBug {
     ReadAtOnceUnchecked,
     /// An embedded database applies a write, and then lets its client send it as a message.
     DeclinedWriteApplied,
+    /// The old sectors of a moved page are free while the older superblock leads to them.
+    SectorsReusedEarly,
+    /// A changed chunk of the page map reaches only one of its two copies.
+    ChunkInOneMap,
+    /// Two pages get the sectors of each other.
+    ImagesSwapped,
+    /// A packed array has its floats rounded to 4 bytes.
+    PackingRounds,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 49] = [
+    pub const ALL: [PlantedBug; 53] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -136,6 +144,10 @@ impl PlantedBug {
         PlantedBug::LongerLogIgnored,
         PlantedBug::LagInEntries,
         PlantedBug::DamagedLogStops,
+        PlantedBug::SectorsReusedEarly,
+        PlantedBug::ChunkInOneMap,
+        PlantedBug::ImagesSwapped,
+        PlantedBug::PackingRounds,
         PlantedBug::ReadShardsNotPrepared,
         PlantedBug::AppliedBeforeSync,
         PlantedBug::ReadAtOnceUnchecked,
@@ -190,6 +202,10 @@ impl PlantedBug {
             PlantedBug::LongerLogIgnored => "longer-log-ignored",
             PlantedBug::LagInEntries => "lag-in-entries",
             PlantedBug::DamagedLogStops => "damaged-log-stops",
+            PlantedBug::SectorsReusedEarly => "sectors-reused-early",
+            PlantedBug::ChunkInOneMap => "chunk-in-one-map",
+            PlantedBug::ImagesSwapped => "images-swapped",
+            PlantedBug::PackingRounds => "packing-rounds",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
             PlantedBug::AppliedBeforeSync => "applied-before-sync",
             PlantedBug::ReadAtOnceUnchecked => "read-at-once-unchecked",

@@ -7,10 +7,12 @@
 //! - `layout`: the format, and reading it. `table`: the offsets at the beginning of a container.
 //! - `builder`: writing. `validate`: checking bytes from outside.
 //! - `metadata`: the fields that PSDB adds. `size`: the limits for documents.
+//! - `packed`: the shorter form in which trees store arrays of floats.
 
 mod builder;
 mod layout;
 mod metadata;
+mod packed;
 mod serde_de;
 mod serde_ser;
 mod size;
@@ -29,6 +31,7 @@ pub(crate) use builder::{DuplicateName, duplicate};
 pub use layout::{ArrayRef, ObjectRef, ValueRef};
 pub use layout::{Place, ValueOrBytes, are_equal, touch_fields};
 pub use metadata::{Metadata, RESERVED_FIELDS};
+pub use packed::is_packed;
 pub use size::too_large_to_store;
 
 /// A valid document in its binary form; cheap to clone.
