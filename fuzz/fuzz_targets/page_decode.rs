@@ -1,5 +1,5 @@
 //! Opens and checks page files with any content. This must return trees or report damage, and must
-//! not panic.
+//! not panic. The files have compressed pages, and a page map.
 #![no_main]
 
 use std::path::Path;
@@ -19,6 +19,7 @@ fn sound_file() -> SimDisk {
         store.insert(b"t", format!("key {n}").as_bytes(), &[n as u8; 60]).expect("a write");
     }
     store.insert(b"t", b"long", &[1; 9_000]).expect("a write");
+    store.compact(b"note").expect("compacts");
     store.close(b"note").expect("closes");
     disk
 }
@@ -46,6 +47,7 @@ fuzz_target!(|input: &[u8]| {
     static SOUND: std::sync::LazyLock<SimDisk> = std::sync::LazyLock::new(sound_file);
     let disk = with_changed_file(&SOUND, "/", input);
     drop(Store::check_file(&disk, Path::new(PATH)));
+    drop(Store::salvage(&disk, Path::new(PATH), &mut |_, _, _| ()));
     if let Err(error) = read_all(&disk) {
         let is_known =
             matches!(error, StorageError::Corrupt { .. } | StorageError::NewerFormat { .. });

@@ -4,7 +4,7 @@
 //! begin (on the writer's thread, short)        write (on any thread, long)
 //!   the lists get their pages                    1. dirty leaves and overflow pages
 //!   the trees are kept as by a snapshot          2. dirty branches, children before parents
-//!   the writer continues                         3. catalog and used pages
+//!   the writer continues                         3. catalog, used pages and page map
 //!                                                4. sync
 //!                                                5. the older superblock
 //!                                                6. sync: durable
@@ -29,6 +29,7 @@ use bytes::Bytes;
 use super::StorageError;
 use super::freelist::PageSet;
 use super::page::{Kind, OVERFLOW_BYTES, Page, PageId, Pointer};
+use super::page_map::MapCopy;
 use super::pager::Pager;
 use super::store::{Catalog, EraGuard, Root, Shared, encode_catalog};
 use super::superblock::{self, Chain, Superblock};
@@ -105,12 +106,17 @@ impl Checkpoint {
     fn write_with(mut self, pages_per_sync: usize) -> Result<CheckpointStats, StorageError> {
         let written_before = self.shared.pager.pages_written();
 
-        let superblock = self.write_pages(pages_per_sync)?;
+        let mut superblock = self.write_pages(pages_per_sync)?;
+        let map = MapCopy::write(self.pager(), superblock.slot, self.page_count)?;
+        superblock.map = map.as_ref().map(|(root, _)| *root);
         self.shared.pager.fill_holes()?;
         self.shared.pager.sync()?;
 
         self.shared.write_superblock(&superblock)?;
         self.is_written = true;
+        if let Some((_, copy)) = map {
+            self.pager().change_map(|map| map.advance(superblock.slot, self.generation, copy));
+        }
         self.shared.progress.lock().advance(superblock);
 
         let pages = self.shared.pager.pages_written() - written_before;
@@ -121,7 +127,7 @@ impl Checkpoint {
         &self.shared.pager
     }
 
-    /// Writes everything except the superblock, which is returned.
+    /// Writes everything except the page map and the superblock, which is returned.
     fn write_pages(&mut self, pages_per_sync: usize) -> Result<Superblock, StorageError> {
         for pages in std::mem::take(&mut self.pages).chunks(pages_per_sync) {
             self.pager().write(pages.iter().copied())?;
@@ -138,8 +144,10 @@ impl Checkpoint {
             settled.insert(name.clone(), Root { page, entries: root.entries });
         }
 
-        let catalog = self.write_chain(&encode_catalog(&settled), &self.catalog_pages)?;
-        let used_pages = self.write_chain(&self.used.encode(self.page_count), &self.used_pages)?;
+        // Only the catalog cannot be made again.
+        let catalog = self.write_chain(&encode_catalog(&settled), &self.catalog_pages, true)?;
+        let used_pages =
+            self.write_chain(&self.used.encode(self.page_count), &self.used_pages, false)?;
 
         let slot = self.shared.progress.lock().older_slot();
         Ok(Superblock {
@@ -149,6 +157,7 @@ impl Checkpoint {
             catalog,
             used_pages,
             note: self.note.clone(),
+            map: None,
         })
     }
 
@@ -169,13 +178,18 @@ impl Checkpoint {
     }
 
     /// Writes a chain of overflow pages to the given places, the last page first.
-    fn write_chain(&self, content: &[u8], places: &[PageId]) -> Result<Chain, StorageError> {
+    fn write_chain(
+        &self,
+        content: &[u8],
+        places: &[PageId],
+        is_vital: bool,
+    ) -> Result<Chain, StorageError> {
         assert_eq!(places.len(), content.len().div_ceil(OVERFLOW_BYTES), "places were counted");
         let mut next = None;
         for (id, payload) in places.iter().zip(content.chunks(OVERFLOW_BYTES)).rev() {
             let mut page = Page::overflow(self.generation, payload, next);
             let checksum = Some(page.seal(*id));
-            self.pager().write_uncached(*id, &page)?;
+            self.pager().write_list(*id, &page, is_vital)?;
             next = Some(Pointer { id: *id, generation: self.generation, checksum });
         }
         let head = next.expect("neither list is ever empty");
@@ -234,6 +248,7 @@ impl Mirror {
         let newest = progress.lock().newest.clone();
         let copy = Superblock { slot: 1 - newest.slot, ..newest };
         self.0.write_superblock(&copy)?;
+        self.0.pager.change_map(|map| map.mirror(copy.slot, copy.generation));
         progress.lock().older = Some(copy);
         Ok(())
     }

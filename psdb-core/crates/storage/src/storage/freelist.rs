@@ -26,6 +26,7 @@
 //! **See also:** `store::compact`, which returns free space to the file system.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::page::PageId;
 use super::store::{Era, Lifetime};
@@ -76,6 +77,19 @@ impl PageSet {
         self.len
     }
 
+    /// The pages in ascending order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = PageId> {
+        (0..self.words.len() * 64).map(|id| PageId(id as u32)).filter(|id| self.contains(*id))
+    }
+
+    /// The pages of `range` that are not in the set.
+    fn others(&self, range: Range<u32>) -> impl Iterator<Item = PageId> {
+        let words = (0..range.end.div_ceil(64))
+            .filter(|at| self.words.get(*at as usize) != Some(&u64::MAX));
+        let ids = words.flat_map(|at| at * 64..=at * 64 + 63).filter(move |id| range.contains(id));
+        ids.map(PageId).filter(|id| !self.contains(*id))
+    }
+
     /// The lowest page from the `from`-th word on, and the index of its word.
     fn lowest(&self, from: usize) -> Option<(PageId, usize)> {
         let words = self.words.iter().enumerate().skip(from);
@@ -119,6 +133,16 @@ impl PageSet {
     }
 }
 
+impl FromIterator<PageId> for PageSet {
+    fn from_iter<I: IntoIterator<Item = PageId>>(pages: I) -> PageSet {
+        let mut set = PageSet::default();
+        for id in pages {
+            set.insert(id);
+        }
+        set
+    }
+}
+
 /// A free page that must not be written yet.
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
@@ -147,7 +171,7 @@ impl Freelist {
         let mut available = PageSet::default();
         let mut retired = VecDeque::new();
         let checkpoint = durable.saturating_sub(1);
-        for id in (FIRST_PAGE..page_count).map(PageId).filter(|id| !used.contains(*id)) {
+        for id in used.others(FIRST_PAGE..page_count) {
             if older.contains(id) {
                 retired.push_back((checkpoint, Waiting { id, lifetime: Lifetime::default() }));
             } else {
@@ -164,6 +188,12 @@ impl Freelist {
     /// The pages that the trees and the lists of the last checkpoint use.
     pub(super) fn used(&self) -> &PageSet {
         &self.used
+    }
+
+    /// The pages that are used, held or retired.
+    pub(super) fn unavailable(&self) -> PageSet {
+        let all = (FIRST_PAGE..self.page_count).map(PageId);
+        all.filter(|id| !self.available.contains(*id)).collect()
     }
 
     /// How many free pages may be written now.

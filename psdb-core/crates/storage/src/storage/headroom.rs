@@ -201,9 +201,14 @@ impl FileRoom {
     }
 
     /// Asks for the room to grow by `bytes` now. Returns whether it is promised.
-    pub(super) fn secure(&self, bytes: u64) -> bool {
+    pub(super) fn promise(&self, bytes: u64) -> bool {
         // The log goes on while the pages are written.
-        let is_promised = self.headroom.raise(&self.promise, bytes, bytes / 4);
+        self.headroom.raise(&self.promise, bytes, bytes / 4)
+    }
+
+    /// As [`FileRoom::promise`], for room without which the file has to wait.
+    pub(super) fn secure(&self, bytes: u64) -> bool {
+        let is_promised = self.promise(bytes);
         let was_denied = self.is_denied.swap(!is_promised, Ordering::Relaxed);
         if !is_promised && !was_denied {
             let dir = self.headroom.dir.display();
@@ -213,6 +218,11 @@ impl FileRoom {
             );
         }
         is_promised
+    }
+
+    /// Gives up the promised room above `bytes`.
+    pub(super) fn keep_at_most(&self, bytes: u64) {
+        self.promise.reduce(self.promise.get().saturating_sub(bytes));
     }
 
     /// Notes that the file has grown, so that this room is not counted twice.

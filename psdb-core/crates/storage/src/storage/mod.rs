@@ -5,7 +5,8 @@
 //!
 //! - `memory_tree`: an ordered map in memory. A clone of it is a snapshot.
 //! - `store`: several B+ trees in one page file, which may be larger than memory. It uses `page`
-//!   (the format of pages), `pager` (the cache), `freelist`, `superblock` and `checkpoint`.
+//!   (the format of pages), `pager` (the cache), `page_map` (where compressed pages are),
+//!   `freelist`, `superblock` and `checkpoint`.
 //! - `wal`: one log for many streams, with group commit.
 //! - `directory`: which node a data directory belongs to. `headroom`: whether its disk has room.
 //!   `leftovers`: the room that interrupted writes still take.
@@ -18,7 +19,7 @@
 //! 3. Damaged bytes are reported with file and offset. Their content is never guessed. They are cut
 //!    off only if they can only be the unacknowledged end of a log that was not closed.
 //!
-//! **Not supported:** encryption, compression.
+//! **Not supported:** encryption.
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod error;
@@ -34,6 +35,7 @@ mod freelist;
 mod headroom;
 mod leftovers;
 mod page;
+mod page_map;
 mod pager;
 mod superblock;
 
@@ -45,6 +47,7 @@ pub use leftovers::cut_leftovers;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;
 pub use memory_tree::{BPlusTree, NotAscending};
+pub use page::image::{compress_as_pages, expand_pages};
 pub use pager::without_waiting;
 pub use wal::lock_directory;
 

@@ -3,7 +3,7 @@
 //! ```text
 //!  0  magic "PSDBPAGE"
 //!  8  checksum u32      of everything from byte 12 on
-//! 12  version u32       1
+//! 12  version u32       1, or 2 if the file has a page map
 //! 16  page size u32     8192
 //! 20  slot u32          0 or 1
 //! 24  generation u64    of the checkpoint
@@ -13,7 +13,7 @@
 //! 60  used pages: length u32 · pointer to the chain, 16 bytes
 //! 80  note length u32
 //! 84  note              what the owner keeps with the checkpoint, such as the applied index
-//!  .. zero up to 8192
+//!  .. zero up to 8192, but in version 2 the last 18 bytes lead to the page map
 //! ```
 //! Checkpoints overwrite the two superblocks in turns. The *catalog* lists the trees with their
 //! roots. The *used pages* are one bit for each page of the file (`freelist`).
@@ -29,10 +29,14 @@ use bytes::Bytes;
 
 use super::StorageError;
 use super::page::{PAGE_BYTES, PageId, Pointer, u32_at, u64_at};
+use super::page_map::MapRoot;
 
 const MAGIC: &[u8; 8] = b"PSDBPAGE";
-/// The version of page files that this build writes, and the highest version that it reads.
-const VERSION: u32 = 1;
+/// The highest version of page files that this build reads and writes.
+const VERSION: u32 = 2;
+/// The version of a file without a page map.
+const FIXED_VERSION: u32 = 1;
+const MAP: usize = PAGE_BYTES - MapRoot::BYTES;
 const NOTE: usize = 84;
 /// The most bytes of a checkpoint's note.
 #[cfg_attr(not(psdb_internals), doc(hidden))]
@@ -65,6 +69,8 @@ pub(super) struct Superblock {
     pub(super) catalog: Chain,
     pub(super) used_pages: Chain,
     pub(super) note: Bytes,
+    /// `None` in version 1.
+    pub(super) map: Option<MapRoot>,
 }
 
 /// A chain of overflow pages that belongs to a checkpoint.
@@ -75,12 +81,17 @@ pub(super) struct Chain {
 }
 
 impl Superblock {
+    /// The length up to which its checkpoint may use the file.
+    pub(super) fn end_bytes(&self) -> u64 {
+        self.map.map_or(PageId(self.page_count).offset(), |map| map.end_bytes)
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         assert!(self.note.len() <= MAX_NOTE_BYTES, "the note was checked before");
         let mut bytes = vec![0; PAGE_BYTES];
         let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
         put(0, MAGIC);
-        put(12, &VERSION.to_le_bytes());
+        put(12, &self.map.map_or(FIXED_VERSION, |_| VERSION).to_le_bytes());
         put(16, &(PAGE_BYTES as u32).to_le_bytes());
         put(20, &(self.slot as u32).to_le_bytes());
         put(24, &self.generation.to_le_bytes());
@@ -91,6 +102,7 @@ impl Superblock {
         put(64, &self.used_pages.head.encode());
         put(80, &(self.note.len() as u32).to_le_bytes());
         put(NOTE, &self.note);
+        put(MAP, &self.map.map(MapRoot::encode).unwrap_or_default());
         let checksum = crc32fast::hash(&bytes[12..]);
         bytes[8..12].copy_from_slice(&checksum.to_le_bytes());
         bytes
@@ -111,8 +123,9 @@ impl Superblock {
             return Err(format!("superblock checksum {stored:#010x}, expected {computed:#010x}"));
         }
 
+        let map = (u32_at(bytes, 12) != FIXED_VERSION).then(|| MapRoot::decode(&bytes[MAP..]));
         for (what, at, expected) in [
-            ("version", 12, VERSION),
+            ("version", 12, map.map_or(FIXED_VERSION, |_| VERSION)),
             ("page size", 16, PAGE_BYTES as u32),
             ("slot", 20, slot as u32),
             ("reserved field", 36, 0),
@@ -127,7 +140,7 @@ impl Superblock {
         if note_length > MAX_NOTE_BYTES {
             return Err(format!("its note has {note_length} bytes; the limit is {MAX_NOTE_BYTES}"));
         }
-        let rest = &bytes[NOTE + note_length..];
+        let rest = &bytes[NOTE + note_length..map.map_or(PAGE_BYTES, |_| MAP)];
         if rest.iter().any(|byte| *byte != 0) {
             return Err("the bytes behind its note are not zero".into());
         }
@@ -139,6 +152,7 @@ impl Superblock {
             catalog: Chain { head: pointer(bytes, 40)?, length: u32_at(bytes, 56) },
             used_pages: Chain { head: pointer(bytes, 64)?, length: u32_at(bytes, 60) },
             note: Bytes::copy_from_slice(&bytes[NOTE..NOTE + note_length]),
+            map,
         };
         if superblock.generation > u64::MAX >> 2 {
             return Err(format!("generation {} is too large", superblock.generation));
@@ -173,6 +187,7 @@ mod tests {
             catalog: Chain { head: head(5), length: 100 },
             used_pages: Chain { head: head(6), length: 8 },
             note: Bytes::from_static(b"applied 17"),
+            map: Some(MapRoot::decode(&[7; MapRoot::BYTES])),
         }
     }
 

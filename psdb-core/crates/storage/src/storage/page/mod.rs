@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  0  checksum u32     of everything from byte 4 on
-//!  4  id u32           its place in the file, in pages
+//!  4  id u32           its number in the file
 //!  8  generation u64   the first checkpoint it belongs to
 //! 16  kind u8          1 leaf, 2 branch, 3 overflow
 //! 17  level u8         0 in leaves, one more in each branch above
@@ -16,7 +16,7 @@
 //! ([`Pointer`]). So a valid page in a wrong place is detected too. That happens when a write was
 //! lost or went to another place.
 //!
-//! In memory a page has the same bytes as on disk. Its checksum is filled in when it is written. A
+//! A page keeps its bytes on its way to disk. Its checksum is filled in when it is written. A
 //! pointer to a page that was not written yet is *unsettled*. It gets the checksum in the copy of
 //! the parent that goes to disk.
 //!
@@ -24,17 +24,18 @@
 //! - `leaf`, `branch`: what the cells hold.
 //! - `overflow`: chains of pages for values that are too long for a cell.
 //! - `hints`: a shortcut to a key, in memory only.
+//! - `image`: a page as the file stores it.
 //!
 //! Invariants:
 //! 1. A decoded page has only valid cells in strictly ascending order, whatever the bytes were. So
 //!    nothing that reads it later can fail or panic.
 //! 2. On disk no pointer is unsettled.
 //!
-//! **Not supported:** compression, and shared prefixes among the keys of a leaf. Separators are
-//! shortened instead.
+//! **Not supported:** shared prefixes among the keys of a leaf. Separators are shortened instead.
 
 mod branch;
 mod hints;
+pub(super) mod image;
 mod leaf;
 mod overflow;
 mod slots;
@@ -71,12 +72,12 @@ const GARBAGE: usize = 22;
 const RESERVED: std::ops::Range<usize> = 24..32;
 const BODY: usize = 32;
 
-/// A page's place in its file, in pages from the beginning.
+/// A page's number in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct PageId(pub(super) u32);
 
 impl PageId {
-    /// Where the page begins, in bytes.
+    /// Where the page begins in a file of version 1, in bytes.
     pub(super) fn offset(self) -> u64 {
         u64::from(self.0) * PAGE_BYTES as u64
     }
@@ -92,7 +93,7 @@ impl fmt::Display for PageId {
 const UNSETTLED: u64 = 1 << 63;
 
 /// Names a page, and has what is needed to check that it is the right one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Pointer {
     pub(super) id: PageId,
     /// The page's generation, as in its header.
@@ -107,6 +108,12 @@ impl Pointer {
     /// A pointer to a page that is only in memory.
     pub(super) fn unsettled(id: PageId, generation: u64) -> Pointer {
         Pointer { id, generation, checksum: None }
+    }
+
+    /// The pointer that would lead to a page with these bytes.
+    pub(super) fn in_header(page: &[u8]) -> Pointer {
+        let checksum = Some(u32_at(page, CHECKSUM));
+        Pointer { id: PageId(u32_at(page, ID)), generation: u64_at(page, GENERATION), checksum }
     }
 
     pub(super) fn encode(self) -> [u8; Pointer::BYTES] {
@@ -186,10 +193,9 @@ impl Page {
     }
 
     /// Decodes the page that `pointer` means, or returns why the bytes are not that page.
-    pub(super) fn decode(bytes: &[u8], pointer: Pointer) -> Result<Page, String> {
-        let Ok(bytes) = Box::<[u8]>::from(bytes).try_into() else {
-            return Err(format!("{} bytes are not a page", bytes.len()));
-        };
+    pub(super) fn decode(bytes: impl Into<Vec<u8>>, pointer: Pointer) -> Result<Page, String> {
+        let wrong = |bytes: Vec<u8>| format!("{} bytes are not a page", bytes.len());
+        let bytes = bytes.into().try_into().map_err(wrong)?;
         let page = Page { bytes, hints: None };
         let stored = u32_at(page.bytes(), CHECKSUM);
         let computed = page.computed_checksum();
@@ -217,7 +223,9 @@ impl Page {
         }
 
         page.validate()?;
-        page.check_settled()?;
+        if let Some(unsettled) = page.pointers().find(|pointer| pointer.checksum.is_none()) {
+            return Err(format!("the checksum of {} is not filled in", unsettled.id));
+        }
         Ok(page)
     }
 
@@ -239,20 +247,18 @@ impl Page {
         }
     }
 
-    /// Checks that all pointers of the page have a checksum.
-    fn check_settled(&self) -> Result<(), String> {
-        let settled = |pointer: Pointer| match pointer.checksum {
-            Some(_) => Ok(()),
-            None => Err(format!("the checksum of {} is not filled in", pointer.id)),
+    /// The pointers that the page has.
+    pub(super) fn pointers(&self) -> impl Iterator<Item = Pointer> {
+        let (values, children, next) = match self.kind() {
+            Kind::Leaf => (self.count(), 0, None),
+            Kind::Branch => (0, self.children(), None),
+            Kind::Overflow => (0, 0, self.next()),
         };
-        match self.kind() {
-            Kind::Leaf => (0..self.count()).try_for_each(|at| match self.value(at) {
-                Value::Chain { head, .. } => settled(head),
-                Value::Inline(_) => Ok(()),
-            }),
-            Kind::Branch => (0..self.children()).try_for_each(|at| settled(self.child(at))),
-            Kind::Overflow => self.next().map_or(Ok(()), settled),
-        }
+        let chains = (0..values).filter_map(|at| match self.value(at) {
+            Value::Chain { head, .. } => Some(head),
+            Value::Inline(_) => None,
+        });
+        chains.chain((0..children).map(|at| self.child(at))).chain(next)
     }
 
     /// Fills in the id and the checksum for writing, and returns the checksum.

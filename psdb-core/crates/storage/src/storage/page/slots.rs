@@ -10,6 +10,7 @@
 //! Invariants:
 //! 1. From `heap` to the end of the page there are only cells and `garbage` bytes.
 //! 2. Slots never reach into the heap.
+//! 3. Bytes that get free are set to zero, so that they take no room in an image.
 //!
 //! **See also:** `leaf` and `branch` for the content of cells.
 
@@ -271,6 +272,8 @@ impl Page {
         let slot = slots + at * SLOT_BYTES;
         self.bytes.copy_within(slot + SLOT_BYTES..slots + count * SLOT_BYTES, slot);
         self.put_u16(COUNT, count - 1);
+        self.put_u16(slots + (count - 1) * SLOT_BYTES, 0);
+        self.bytes[offset..offset + length].fill(0);
 
         if offset == self.heap() {
             self.put_u16(HEAP, offset + length);
@@ -292,6 +295,7 @@ impl Page {
             self.bytes[heap..heap + cell.len()].copy_from_slice(cell);
             self.put_u16(slots + at * SLOT_BYTES, heap);
         }
+        self.bytes[old.heap()..heap].fill(0);
         self.put_u16(HEAP, heap);
     }
 

@@ -129,7 +129,7 @@ fn sealed_examples() -> Vec<(Vec<u8>, Pointer)> {
 fn decode_forged(mut bytes: Vec<u8>, pointer: Pointer) -> Result<Page, String> {
     let checksum = crc32fast::hash(&bytes[ID..]);
     bytes[..4].copy_from_slice(&checksum.to_le_bytes());
-    Page::decode(&bytes, Pointer { checksum: None, ..pointer })
+    Page::decode(&*bytes, Pointer { checksum: None, ..pointer })
 }
 
 /// Does everything with a page that a store may do.
@@ -187,11 +187,11 @@ fn pointers_come_back() {
 #[test]
 fn every_flipped_bit_is_found() {
     for (bytes, pointer) in sealed_examples() {
-        exercise(&Page::decode(&bytes, pointer).unwrap());
+        exercise(&Page::decode(&*bytes, pointer).unwrap());
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << (at % 8);
-            assert!(Page::decode(&flipped, pointer).is_err(), "byte {at}");
+            assert!(Page::decode(&*flipped, pointer).is_err(), "byte {at}");
         }
     }
 }
@@ -205,7 +205,7 @@ fn a_page_is_not_taken_for_another() {
             Pointer { checksum: pointer.checksum.map(|sum| sum ^ 1), ..pointer },
         ];
         for other in others {
-            assert!(Page::decode(&bytes, other).is_err(), "{other:?}");
+            assert!(Page::decode(&*bytes, other).is_err(), "{other:?}");
         }
     }
 }

@@ -336,13 +336,13 @@ impl PageCache {
         is_own.then(|| change(Arc::make_mut(&mut frame.page)))
     }
 
-    /// Marks a page as clean and replaces it by `image`, which is on disk. Does nothing if the page
-    /// is not `written` any more.
-    pub(super) fn mark_clean(&self, key: Key, written: &Arc<Page>, image: Arc<Page>) {
+    /// Marks a page as clean and replaces it by `image`, which is on disk. Does nothing and returns
+    /// `false`, if the page is not `written` any more.
+    pub(super) fn mark_clean(&self, key: Key, written: &Arc<Page>, image: Arc<Page>) -> bool {
         let mut shard = self.shard(key).write();
-        let Some(frame) = shard.frames.get_mut(&key.0) else { return };
+        let Some(frame) = shard.frames.get_mut(&key.0) else { return false };
         if !frame.is_dirty || !Arc::ptr_eq(&frame.page, written) {
-            return;
+            return false;
         }
 
         frame.page = image;
@@ -354,11 +354,12 @@ impl PageCache {
         shard.clean += 1;
         self.0.dirty.fetch_sub(1, Ordering::Relaxed);
         self.evict(&mut shard);
+        true
     }
 
-    /// Removes a page whose place in the file is free, and returns it.
-    pub(super) fn discard(&self, key: Key) -> Option<Arc<Page>> {
-        self.remove_if(key, |_| true)
+    /// Removes a page whose place in the file is free. Returns it, and whether it was dirty.
+    pub(super) fn discard(&self, key: Key) -> Option<(Arc<Page>, bool)> {
+        self.remove_if(key, |_| true).map(|frame| (frame.page, frame.is_dirty))
     }
 
     /// Evicts a page now, unless it is dirty.
@@ -366,7 +367,7 @@ impl PageCache {
         self.remove_if(key, |frame| !frame.is_dirty);
     }
 
-    fn remove_if(&self, key: Key, may_go: fn(&Frame) -> bool) -> Option<Arc<Page>> {
+    fn remove_if(&self, key: Key, may_go: fn(&Frame) -> bool) -> Option<Frame> {
         let mut shard = self.shard(key).write();
         let Entry::Occupied(place) = shard.frames.entry(key.0) else { return None };
         if !may_go(place.get()) {
@@ -379,7 +380,7 @@ impl PageCache {
             // many of them.
             shard.trim_clock();
         }
-        Some(frame.page)
+        Some(frame)
     }
 
     /// Removes a store and drops all its pages.

@@ -27,10 +27,11 @@
 //! 4. The owner learns of each page that is damaged or cannot be read ([`Pager::on_damage`]).
 //!
 //! **See also:** `freelist` for which pages are free; `checkpoint` and `store` for when pages are
-//! written.
+//! written; `places` for where they go.
 
 mod at_once;
 mod cache;
+mod places;
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -43,10 +44,11 @@ pub use at_once::without_waiting;
 use cache::Key;
 pub use cache::PageCache;
 
-use super::page::{Kind, PAGE_BYTES, Page, PageId, Pointer};
+use super::page::{Kind, PAGE_BYTES, Page, PageId, Pointer, image};
+use super::page_map::PageMap;
 use super::{FileRoom, StorageError};
 use crate::env::File;
-use crate::env::lock::{Mutex, rank};
+use crate::env::lock::{Mutex, RwLock, rank};
 
 /// The most bytes that are written at once.
 const WRITE_BYTES: usize = 1 << 20;
@@ -59,8 +61,13 @@ pub(super) struct Written {
     /// The page at the time of its image. While this `Arc` exists, a change of the page is made to
     /// a copy.
     page: Arc<Page>,
-    image: Arc<Page>,
+    sealed: Arc<Page>,
+    /// `None` in a file of version 1, which has the sealed page itself.
+    image: Option<Vec<u8>>,
 }
+
+/// The pages that [`Pager::write_some`] has written last. A page that changes gets another address.
+type Ahead = Vec<(PageId, Weak<Page>)>;
 
 /// What the pager remembers of a page that it has written.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +103,10 @@ pub(super) struct Pager {
     /// The offsets of the places that writes behind the end of such a file have skipped.
     holes: Mutex<BTreeSet<u64>, rank::PageChecksums>,
     /// Held while pages are written.
-    write_lock: Mutex<(), rank::PageWriting>,
+    write_lock: Mutex<Ahead, rank::PageWriting>,
+    /// `None` in a file of version 1.
+    map: RwLock<Option<PageMap>, rank::PageMap>,
+    dirty_pages: AtomicU64,
     /// The length of the file, in bytes.
     end: AtomicU64,
     /// The end of the last [`Pager::begin_cut`], or of what was written since then, in bytes.
@@ -124,6 +134,8 @@ impl Pager {
             room: OnceLock::new(),
             holes: Mutex::default(),
             write_lock: Mutex::default(),
+            map: RwLock::default(),
+            dirty_pages: AtomicU64::new(0),
             end,
             written_end: AtomicU64::new(0),
             scanned: OnceLock::new(),
@@ -152,16 +164,9 @@ impl Pager {
         self.pages_written.load(Ordering::Relaxed)
     }
 
-    /// How many bytes the file lacks to hold `page_count` pages: behind its end, and in holes.
-    pub(super) fn missing_bytes(&self, page_count: u32) -> u64 {
-        let holes = self.holes.lock();
-        let behind = PageId(page_count).offset().saturating_sub(self.end.load(Ordering::Relaxed));
-        behind + (holes.len() * PAGE_BYTES) as u64
-    }
-
-    /// How many whole pages the file has on disk.
-    pub(super) fn stored_pages(&self) -> u32 {
-        u32::try_from(self.end.load(Ordering::Relaxed) / PAGE_BYTES as u64).unwrap_or(u32::MAX)
+    /// How many pages of this file are dirty.
+    pub(super) fn dirty_pages(&self) -> u64 {
+        self.dirty_pages.load(Ordering::Relaxed)
     }
 
     /// Sets the room into which the file grows. Only the first call counts.
@@ -221,7 +226,7 @@ impl Pager {
     /// Whether a scan has read this page without keeping it. Each call changes the answer.
     fn was_scanned(&self, id: PageId) -> bool {
         let words = self.scanned.get_or_init(|| {
-            let pages = self.end.load(Ordering::Relaxed) / PAGE_BYTES as u64;
+            let pages = self.page_bytes().0 / PAGE_BYTES as u64;
             (0..(pages / 32).clamp(64, 1 << 20)).map(|_| AtomicU64::new(0)).collect()
         });
         let bit = 1 << (id.0 % 64);
@@ -249,42 +254,26 @@ impl Pager {
         })
     }
 
-    /// As [`Pager::read`], without the alarm. Damage counts only if the file shows it twice.
+    /// As [`Pager::read`], without the alarm. Damage counts only if the file shows it twice in
+    /// the same place, since an image can move while it is read.
     pub(super) fn read_quietly(&self, pointer: Pointer) -> Result<Page, StorageError> {
-        match self.read_once(pointer) {
-            Err(StorageError::Corrupt { .. }) => self.read_once(pointer),
-            read => read,
-        }
-    }
-
-    fn read_once(&self, pointer: Pointer) -> Result<Page, StorageError> {
-        let corrupt = |reason| StorageError::corrupt(&self.path, pointer.id.offset(), reason);
-        let mut bytes = [0; PAGE_BYTES];
-        self.pages_read.fetch_add(1, Ordering::Relaxed);
-        let offset = pointer.id.offset();
-        let read = if at_once::may_wait() {
-            self.file.read_exact_at(&mut bytes, offset)
-        } else if self.file.read_cached_at(&mut bytes, offset) {
-            Ok(())
-        } else {
-            at_once::note_miss();
-            Err(io::ErrorKind::WouldBlock.into())
-        };
-        match read {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(corrupt(format!("the file ends before {}", pointer.id)));
+        let checksum = pointer.checksum.or_else(|| self.checksum(pointer));
+        let mut tried = None;
+        loop {
+            let Some(extent) = self.extent(pointer.id) else {
+                let reason = format!("the file ends before {}", pointer.id);
+                return Err(StorageError::corrupt(&self.path, self.file_bytes()?, reason));
+            };
+            match self.read_extent(extent, Pointer { checksum, ..pointer }) {
+                Err(StorageError::Corrupt { .. }) if tried != Some(extent) => tried = Some(extent),
+                read => return read,
             }
-            Err(error) => return Err(StorageError::io("read", &self.path, error)),
         }
-
-        let known = Pointer { checksum: pointer.checksum.or(self.checksum(pointer)), ..pointer };
-        Page::decode(&bytes, known).map_err(corrupt)
     }
 
     /// Returns the error for a damaged page.
     pub(super) fn corrupt(&self, id: PageId, reason: impl Into<String>) -> StorageError {
-        let damage = StorageError::corrupt(&self.path, id.offset(), reason);
+        let damage = StorageError::corrupt(&self.path, self.offset(id), reason);
         self.sound_alarm(&damage);
         damage
     }
@@ -294,7 +283,7 @@ impl Pager {
         let _second = self.alarm.set(AssertUnwindSafe(alarm));
     }
 
-    fn sound_alarm(&self, damage: &StorageError) {
+    pub(super) fn sound_alarm(&self, damage: &StorageError) {
         if let Some(alarm) = self.alarm.get() {
             (alarm.0.0)(damage);
         }
@@ -304,6 +293,8 @@ impl Pager {
     pub(super) fn create(&self, id: PageId, page: Arc<Page>, birth: u64) {
         // An earlier page of the same generation may have been written here and freed.
         self.remembered.lock().remove(&id);
+        self.change_map(|map| map.add(id));
+        self.dirty_pages.fetch_add(1, Ordering::Relaxed);
         self.cache.put_dirty(self.key(id), page, birth);
     }
 
@@ -344,7 +335,11 @@ impl Pager {
 
     /// Takes a page out of the cache. Its place is free now.
     pub(super) fn discard(&self, id: PageId) -> Option<Arc<Page>> {
-        self.cache.discard(self.key(id))
+        let page = self.cache.discard(self.key(id));
+        self.change_map(|map| map.release(id));
+        let (page, was_dirty) = page?;
+        self.dirty_pages.fetch_sub(u64::from(was_dirty), Ordering::Relaxed);
+        Some(page)
     }
 
     /// Drops a page from memory if the file has it.
@@ -396,16 +391,14 @@ impl Pager {
     ) -> Result<(), StorageError> {
         let mut pages = pages.into_iter().peekable();
         while pages.peek().is_some() {
-            // Sealing takes time, so it is done before the lock is taken.
+            // Sealing and compressing take time, so they are done before the lock is taken.
             let mut images = self.take_images(&mut pages);
 
-            let write_guard = self.write_lock.lock();
+            let ahead = self.write_lock.lock();
             // A page that only an older snapshot needed may be free by now, and another page may be
             // on disk in its place. The old image must not replace it.
             images.retain(|image| self.cache.is_unchanged(self.key(image.id), &image.page));
-            self.write_images(&mut images)?;
-            drop(write_guard);
-
+            self.write_images(&mut images, &ahead)?;
             self.mark_clean(images);
         }
         Ok(())
@@ -418,10 +411,16 @@ impl Pager {
         &self,
         pages: &mut impl Iterator<Item = (PageId, u64)>,
     ) -> Result<Vec<Written>, StorageError> {
-        let _write_guard = self.write_lock.lock();
+        let mut ahead = self.write_lock.lock();
         let mut images = self.take_images(pages);
-        self.write_images(&mut images)?;
+        self.write_images(&mut images, &ahead)?;
+        *ahead = images.iter().map(|image| (image.id, Arc::downgrade(&image.page))).collect();
         Ok(images)
+    }
+
+    /// The size of the image that [`Pager::write`] would write for this page now.
+    pub(super) fn image_bytes(&self, id: PageId, birth: u64) -> Option<u64> {
+        Some(self.take_images(&mut std::iter::once((id, birth))).pop()?.image?.len() as u64)
     }
 
     /// Takes and seals images of the first of these pages, 1 MiB at most.
@@ -432,9 +431,13 @@ impl Pager {
             if found != birth || page.kind() == Kind::Branch {
                 continue;
             }
-            let mut image = page.clone();
-            Arc::make_mut(&mut image).seal(id);
-            images.push(Written { id, birth, page, image });
+            // A page can be on the list twice, if its id was freed and taken again.
+            if images.iter().any(|taken: &Written| taken.id == id) {
+                continue;
+            }
+            let mut sealed = page.clone();
+            Arc::make_mut(&mut sealed).seal(id);
+            images.push(Written { id, birth, page, image: self.image_of(&sealed), sealed });
             if images.len() * PAGE_BYTES >= WRITE_BYTES {
                 break;
             }
@@ -443,44 +446,51 @@ impl Pager {
     }
 
     /// Marks pages as clean that are on disk, except those that were changed since their images
-    /// were taken.
+    /// were taken, or were written before the file changed its version.
     pub(super) fn mark_clean(&self, written: Vec<Written>) {
-        for Written { id, birth, page, image } in written {
+        for Written { id, birth, page, sealed, image } in written {
             let key = self.key(id);
-            if !self.cache.is_unchanged(key, &page) {
+            if !self.cache.is_unchanged(key, &page) || image.is_some() != self.is_compressed() {
                 continue;
             }
             // The checksum must be known before the page can be dropped from memory, since reading
             // it back needs the checksum.
-            let generation = image.generation();
-            let checksum = image.sealed_checksum();
+            let generation = sealed.generation();
+            let checksum = sealed.sealed_checksum();
             self.remembered.lock().insert(id, Remembered { generation, birth, checksum });
-            self.cache.mark_clean(key, &page, image);
+            let was_dirty = self.cache.mark_clean(key, &page, sealed);
+            self.dirty_pages.fetch_sub(u64::from(was_dirty), Ordering::Relaxed);
         }
     }
 
     /// Writes a dirty branch. Its children are written already, and it does not change any more.
     pub(super) fn write_branch(&self, id: PageId) -> Result<(), StorageError> {
         let Some((page, birth)) = self.cache.dirty_page(self.key(id)) else { return Ok(()) };
-        let mut image = page.clone();
-        let branch = Arc::make_mut(&mut image);
+        let mut sealed = page.clone();
+        let branch = Arc::make_mut(&mut sealed);
         self.settle_children(branch)?;
         branch.seal(id);
 
-        let mut written = vec![Written { id, birth, page, image }];
-        let write_guard = self.write_lock.lock();
-        self.write_images(&mut written)?;
-        drop(write_guard);
+        let mut written = vec![Written { id, birth, page, image: self.image_of(&sealed), sealed }];
+        self.write_images(&mut written, &self.write_lock.lock())?;
         self.mark_clean(written);
         Ok(())
     }
 
-    /// Writes a sealed page without keeping it in memory.
-    pub(super) fn write_uncached(&self, id: PageId, page: &Page) -> Result<(), StorageError> {
-        self.pages_written.fetch_add(1, Ordering::Relaxed);
-        // An earlier page of this place may just be on its way to disk, written ahead.
+    /// Writes a sealed page of a checkpoint's lists, without keeping it in memory. If it
+    /// `is_vital`, one damaged block of the disk does not take it from both checkpoints.
+    pub(super) fn write_list(
+        &self,
+        id: PageId,
+        page: &Page,
+        is_vital: bool,
+    ) -> Result<(), StorageError> {
+        let mut image = self.image_of(page);
+        image.iter_mut().filter(|_| is_vital).for_each(image::isolate);
+        // An earlier page of this id may just be on its way to disk, written ahead.
         let _write_guard = self.write_lock.lock();
-        self.write_bytes(page.bytes(), id.offset())
+        self.change_map(|map| map.add(id));
+        self.store(&[(id, image.as_deref().unwrap_or(page.bytes()))])
     }
 
     /// Fills in the missing checksums of a branch's children.
@@ -494,67 +504,27 @@ impl Pager {
         Ok(())
     }
 
-    /// Writes images, and those of neighbouring pages in one write. The caller holds `write_lock`.
-    fn write_images(&self, written: &mut [Written]) -> Result<(), StorageError> {
-        written.sort_unstable_by_key(|written| written.id);
-        for run in written.chunk_by(|a, b| a.id.0 + 1 == b.id.0) {
-            let offset = run[0].id.offset();
-            if let [single] = run {
-                self.write_bytes(single.image.bytes(), offset)?;
-                continue;
-            }
+    /// Writes pages, except those that were just written `ahead` as they are: a second image would
+    /// need room that was not asked for. The caller holds `write_lock`.
+    fn write_images(&self, written: &mut [Written], ahead: &Ahead) -> Result<(), StorageError> {
+        let is_new = |written: &&Written| {
+            let page = Arc::as_ptr(&written.page);
+            !ahead.iter().any(|(id, known)| *id == written.id && known.as_ptr() == page)
+        };
+        let new = written.iter().filter(is_new);
+        let pages: Vec<_> =
+            new.map(|it| (it.id, it.image.as_deref().unwrap_or(it.sealed.bytes()))).collect();
+        self.store(&pages)?;
 
-            let mut bytes = Vec::with_capacity(run.len() * PAGE_BYTES);
-            for written in run {
-                bytes.extend_from_slice(written.image.bytes());
-            }
-            self.write_bytes(&bytes, offset)?;
-        }
-
-        self.pages_written.fetch_add(written.len() as u64, Ordering::Relaxed);
         for written in written {
-            Arc::make_mut(&mut written.image).add_hints();
+            Arc::make_mut(&mut written.sealed).add_hints();
         }
         Ok(())
     }
 
-    /// Writes bytes into the file.
-    pub(super) fn write_bytes(&self, bytes: &[u8], offset: u64) -> Result<(), StorageError> {
-        self.check_usable()?;
-        let written = self.file.write_at(bytes, offset);
-        let end = offset + bytes.len() as u64;
-        let room = self.room();
-        let mut holes = self.holes.lock();
-        let end_before = self.end.fetch_max(end, Ordering::Relaxed);
-        self.written_end.fetch_max(end, Ordering::Relaxed);
-
-        if let Some(room) = &room {
-            // A place that is skipped takes its room only when it is written.
-            holes.extend(
-                (end_before.next_multiple_of(PAGE_BYTES as u64)..offset).step_by(PAGE_BYTES),
-            );
-            let filled = (offset..end).step_by(PAGE_BYTES).filter(|place| holes.remove(place));
-            let filled_bytes = (filled.count() * PAGE_BYTES) as u64;
-            room.grown(end.saturating_sub(end_before.max(offset)) + filled_bytes);
-        }
-        drop(holes);
-        written.map_err(|error| self.fail(StorageError::io("write", &self.path, error)))
-    }
-
-    /// Writes zeros to the places of pages that were freed before they were written. The system
-    /// has not allocated these. So using them would take room, although the file does not grow.
-    pub(super) fn fill_holes(&self) -> Result<(), StorageError> {
-        let holes: Vec<u64> = self.holes.lock().iter().copied().collect();
-        for offset in holes {
-            let _write_guard = self.write_lock.lock();
-            let id = PageId((offset / PAGE_BYTES as u64) as u32);
-            let will_be_written = self.cache.dirty_page(self.key(id)).is_some();
-            let is_hole = self.holes.lock().contains(&offset);
-            if is_hole && !will_be_written {
-                self.write_bytes(&[0; PAGE_BYTES], offset)?;
-            }
-        }
-        Ok(())
+    /// Returns the image of a sealed page; `None` in version 1.
+    fn image_of(&self, page: &Page) -> Option<Vec<u8>> {
+        self.is_compressed().then(|| image::of(page))
     }
 
     /// Makes everything that was written durable.
@@ -562,25 +532,6 @@ impl Pager {
         self.check_usable()?;
         let synced = self.file.sync();
         synced.map_err(|error| self.fail(StorageError::io("sync", &self.path, error)))
-    }
-
-    /// Begins a cut of the file to `page_count` pages.
-    pub(super) fn begin_cut(&self, page_count: u32) {
-        self.written_end.store(PageId(page_count).offset(), Ordering::Relaxed);
-    }
-
-    /// Finishes the cut that was begun last. Pages written since then stay. Does nothing if the
-    /// file is not longer.
-    pub(super) fn cut(&self) -> Result<(), StorageError> {
-        self.check_usable()?;
-        let _write_guard = self.write_lock.lock();
-        let end = self.written_end.load(Ordering::Relaxed);
-        if self.end.fetch_min(end, Ordering::Relaxed) <= end {
-            return Ok(());
-        }
-        self.holes.lock().retain(|place| *place < end);
-        let cut = self.file.set_len(end);
-        cut.map_err(|error| self.fail(StorageError::io("cut", &self.path, error)))
     }
 
     /// Notes that the file cannot be trusted any more because of `error`, and returns the error.
@@ -625,19 +576,19 @@ mod tests {
         let pager = Pager::new(file, path, PageCache::new(1 << 20));
         pager.grow_into(&own);
 
-        assert!(own.secure(pager.missing_bytes(60)));
+        assert!(own.secure(pager.missing_bytes(60, 0)));
         pager.write_bytes(&[1; PAGE_BYTES], 59 * PAGE).unwrap();
-        assert_eq!(pager.missing_bytes(60), 59 * PAGE);
+        assert_eq!(pager.missing_bytes(60, 0), 59 * PAGE);
         assert!(!other.secure(50 * PAGE));
 
         pager.fill_holes().unwrap();
-        assert_eq!(pager.missing_bytes(60), 0);
+        assert_eq!(pager.missing_bytes(60, 0), 0);
         assert!(other.secure(50 * PAGE));
 
         pager.write_bytes(&[1; PAGE_BYTES], 69 * PAGE).unwrap();
         pager.begin_cut(62);
         pager.cut().unwrap();
-        assert_eq!(pager.missing_bytes(62), 2 * PAGE);
+        assert_eq!(pager.missing_bytes(62, 0), 2 * PAGE);
     }
 
     #[test]

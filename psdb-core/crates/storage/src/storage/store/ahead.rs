@@ -78,7 +78,7 @@ impl Store {
         // Pages that are free now need not be written.
         self.take_back();
         let surplus = self.shared.pager.cache().surplus(self.unwritten.len());
-        if surplus == 0 || !self.secure_room() {
+        if surplus == 0 || !self.secure_room_ahead() {
             return None;
         }
 
@@ -111,6 +111,7 @@ impl Store {
         }
         let pager = &self.shared.pager;
         pager.mark_clean(surplus.written);
+        self.release_room();
 
         // If a checkpoint has taken the list, other pages are first now. Any clean page may leave
         // the list. A page that was changed since is in use, so it goes to the end.

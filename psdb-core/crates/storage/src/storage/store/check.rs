@@ -16,6 +16,7 @@ use crate::sorted::Sort as _;
 use crate::storage::StorageError;
 use crate::storage::freelist::{FIRST_PAGE, PageSet};
 use crate::storage::page::{Kind, Page, PageId, Pointer, Value};
+use crate::storage::page_map::PageMap;
 use crate::storage::pager::{PageCache, Pager};
 
 /// The most damages that a report lists.
@@ -101,7 +102,10 @@ impl Store {
         check.catalog(&self.catalog)?;
         check.lists(&self.lists);
         check.used(self.freelist.used());
-        if let Err(reason) = self.freelist.check() {
+        // A write that is under way, or has failed, has sectors that the map does not list.
+        let is_quiet = !self.shared.progress.lock().is_writing && !self.is_poisoned();
+        let sectors = if is_quiet { self.shared.pager.check_map() } else { Ok(()) };
+        if let Err(reason) = self.freelist.check().and(sectors) {
             check.report.add(0, reason);
         }
         Ok(check.report)
@@ -117,8 +121,9 @@ impl Store {
     pub fn check_file(disk: &dyn Disk, path: &Path) -> Result<StoreReport, StorageError> {
         let file = disk.open(path, OpenMode::Read);
         let file = file.map_err(|error| StorageError::io("open", path, error))?;
-        let pager = Pager::new(Arc::clone(&file), path, PageCache::new(CHECK_CACHE_BYTES));
-        let (found, damage) = load_all(&pager)?;
+        // The two checkpoints can have the same page in different places.
+        let pager = || Pager::new(Arc::clone(&file), path, PageCache::new(CHECK_CACHE_BYTES));
+        let (found, damage) = load_all(&pager())?;
 
         let mut report = StoreReport::default();
         for error in damage {
@@ -129,7 +134,7 @@ impl Store {
         let mut whole: Vec<Loaded> = found.into_iter().filter_map(|(_, loaded)| loaded).collect();
         whole.sort_small_by_key(|loaded| loaded.superblock.generation);
         for loaded in whole {
-            let found = check_loaded(&pager, &loaded)?;
+            let found = check_loaded(&pager(), &loaded)?;
             let known = std::mem::replace(&mut report, found).damages;
             for damage in known {
                 report.add(damage.offset, damage.reason);
@@ -140,6 +145,7 @@ impl Store {
 }
 
 fn check_loaded(pager: &Pager, loaded: &Loaded) -> Result<StoreReport, StorageError> {
+    pager.use_map(loaded.map.as_ref().map(PageMap::for_reading));
     let superblock = &loaded.superblock;
     let mut check = Check::new(pager, superblock.generation, superblock.page_count);
     check.catalog(&loaded.catalog)?;
@@ -183,7 +189,7 @@ impl<'a> Check<'a> {
         let mut offset = 0;
 
         if let Some(pointer) = root.page {
-            offset = pointer.id.offset();
+            offset = self.pager.offset(pointer.id);
             let has_one_child = |page: &Page| page.kind() == Kind::Branch && page.children() < 2;
             match self.pager.with(pointer, |page| (page.level(), has_one_child(page))) {
                 Ok((_, true)) => self.report.add(offset, "a root branch has a single child"),
@@ -220,7 +226,7 @@ impl<'a> Check<'a> {
         };
 
         if let Err(reason) = verify(&page, pointer, level, bounds) {
-            self.report.add(pointer.id.offset(), reason);
+            self.report.add(self.pager.offset(pointer.id), reason);
             return Ok(());
         }
 
@@ -278,12 +284,12 @@ impl<'a> Check<'a> {
     /// Notes that something leads to a page. Returns whether it exists and nothing else does.
     fn mark_reached(&mut self, id: PageId) -> bool {
         if u64::from(id.0) >= self.report.pages {
-            self.report.add(id.offset(), format!("{id} is behind the last page"));
+            self.report.add(self.pager.offset(id), format!("{id} is behind the last page"));
             return false;
         }
         let is_first = self.reached.insert(id);
         if !is_first {
-            self.report.add(id.offset(), format!("{id} is used twice"));
+            self.report.add(self.pager.offset(id), format!("{id} is used twice"));
         }
         is_first
     }
@@ -297,12 +303,12 @@ impl<'a> Check<'a> {
             match (self.reached.contains(id), used.contains(id)) {
                 (true, false) => {
                     let reason = format!("{id} is used, but listed as free");
-                    self.report.add(id.offset(), reason);
+                    self.report.add(self.pager.offset(id), reason);
                 }
                 // Nothing was reached below a damaged page.
                 (false, true) if is_whole => {
                     let reason = format!("{id} is listed as used, but nothing uses it");
-                    self.report.add(id.offset(), reason);
+                    self.report.add(self.pager.offset(id), reason);
                 }
                 _ => {}
             }

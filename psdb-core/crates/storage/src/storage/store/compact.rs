@@ -3,7 +3,7 @@
 //! ```text
 //! checkpoint, twice      freed pages may be overwritten now
 //! move_some, until done  pages near the end of the file move to free places near its beginning
-//! checkpoint, 3 times    nothing leads to their old places any more
+//! checkpoint, 4 times    nothing leads to their old places any more
 //! cut_some, until done   the file ends behind its last used page
 //! checkpoint             the superblock has the new number of pages
 //! ```
@@ -11,6 +11,8 @@
 //! by one, with changes in between. Each step is bounded and leaves the store valid.
 //!
 //! A walk of [`Store::begin_packing`] before these steps frees the space inside leaves (`pack`).
+//! In a file of version 2 only images move (`relocate`). In version 1 a page needs another id for
+//! that, so the walk goes through the trees.
 //!
 //! Invariants:
 //! 1. A place is cut off only if no checkpoint that recovery could take uses it. So a file may be
@@ -27,11 +29,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::insert::Step;
+use super::relocate::Relocation;
 use super::value::{chain_pages, read_chain};
 use super::{Root, Shared, Store};
 use crate::storage::StorageError;
 use crate::storage::freelist::FIRST_PAGE;
 use crate::storage::page::{OVERFLOW_BYTES, Page, PageId, Pointer, Value, ValueCell};
+use crate::storage::page_map::PageMap;
 
 /// A compaction is not worth the work for this many free pages (4 MiB) or fewer.
 const MIN_FREE_PAGES: u64 = 512;
@@ -40,7 +44,12 @@ const STEP_PAGES: usize = 1_024;
 /// For this many used pages, one free place is left for the copies of branches above moved pages.
 const PAGES_PER_BRANCH: u32 = 128;
 
-/// The size of a file before and after it was compacted.
+/// How many checkpoints after a walk free the end of the file. Two free the old places of its
+/// pages, and the lists of two more find places there.
+#[doc(hidden)]
+pub const CHECKPOINTS_BEFORE_CUT: usize = 4;
+
+/// The size of a file before and after it was compacted, in units of an uncompressed page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compacted {
     /// The number of pages before.
@@ -49,7 +58,7 @@ pub struct Compacted {
     pub pages_after: u64,
 }
 
-/// A walk over all trees that moves pages towards the file's beginning, or packs leaves.
+/// A walk that moves pages towards the file's beginning, or packs leaves.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Compaction {
     goal: Goal,
@@ -65,15 +74,39 @@ impl Compaction {
     pub fn is_packing(&self) -> bool {
         matches!(self.goal, Goal::Pack { .. })
     }
+
+    /// Whether its steps write to the file, and only a checkpoint syncs that.
+    #[doc(hidden)]
+    pub fn is_relocating(&self) -> bool {
+        matches!(self.goal, Goal::Relocate(_))
+    }
+
+    /// Whether it lets the file grow until checkpoints have freed the old places.
+    #[doc(hidden)]
+    pub fn grows(&self) -> bool {
+        matches!(
+            self.goal,
+            Goal::Pack { .. } | Goal::Relocate(Relocation { is_rewriting: true, .. })
+        )
+    }
+
+    fn new(goal: Goal) -> Compaction {
+        Compaction { goal, tree: Bytes::new(), key: Vec::new() }
+    }
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 enum Goal {
     /// Moves the pages from this one on.
     Move { end: u32 },
     /// Packs leaves where that frees at least one leaf in `one_in`.
     Pack { one_in: usize },
+    /// Moves images.
+    Relocate(Relocation),
 }
+
+/// Takes one step at a tree and a key, for about this many pages at most.
+type TreeStep = dyn Fn(&mut Store, (&[u8], &[u8]), usize) -> Result<Moved, StorageError>;
 
 /// The result of one step of the walk.
 pub(super) struct Moved {
@@ -94,10 +127,16 @@ impl Moved {
 #[doc(hidden)]
 pub struct Cut {
     shared: Arc<Shared>,
-    /// Whether any page is cut off.
-    is_shorter: bool,
-    /// Whether no page that may be cut off is left at the end of the file.
-    is_complete: bool,
+    /// The most pages that it cuts off.
+    pages: u64,
+    end: CutEnd,
+}
+
+enum CutEnd {
+    /// In version 1: this many pages have left the freelist.
+    Pages(u64),
+    /// In version 2: free sectors, except the places for this many pages of lists.
+    Sectors { lists: u64 },
 }
 
 impl Cut {
@@ -107,10 +146,12 @@ impl Cut {
     ///
     /// [`StorageError::Io`] when the disk refuses. The store is poisoned then.
     pub fn finish(self) -> Result<bool, StorageError> {
-        if self.is_shorter {
-            self.shared.pager.cut()?;
+        let pager = &self.shared.pager;
+        match self.end {
+            CutEnd::Pages(0) => Ok(false),
+            CutEnd::Pages(removed) => pager.cut().map(|()| removed == self.pages),
+            CutEnd::Sectors { lists } => pager.cut_sectors(self.pages, lists),
         }
-        Ok(!self.is_complete)
     }
 }
 
@@ -118,16 +159,14 @@ impl Store {
     /// Whether more than one page in `one_in` is free, and more than 4 MiB, so that a compaction
     /// may be worth the work. Free pages that snapshots or checkpoints still need count as well.
     pub fn is_roomy(&self, one_in: u64) -> bool {
-        let pages = u64::from(self.freelist.page_count());
-        let free = pages - u64::from(FIRST_PAGE) - self.freelist.used().len() as u64;
-        free > MIN_FREE_PAGES && free > pages / one_in
+        let space = self.space_use();
+        space.free() > MIN_FREE_PAGES.max(space.all / one_in)
     }
 
     /// As [`Store::is_roomy`], but only pages count that may be written again now.
     pub fn can_shrink(&self, one_in: u64) -> bool {
-        let pages = self.freelist.page_count();
-        let free = self.freelist.available() as u64;
-        free > MIN_FREE_PAGES && free > u64::from(pages) / one_in
+        let space = self.space_use();
+        space.available > MIN_FREE_PAGES.max(space.all / one_in)
     }
 
     /// Whether a snapshot is older than the last two checkpoints. It would keep the old places of
@@ -138,7 +177,7 @@ impl Store {
     }
 
     /// Moves pages from the end of the file to free places and cuts the file. Takes several
-    /// checkpoints with `note`. Pages that snapshots show stay where they are.
+    /// checkpoints with `note`. Pages that snapshots show keep their space.
     ///
     /// Costs a walk over all pages, and a copy of each page that moves.
     ///
@@ -146,7 +185,7 @@ impl Store {
     ///
     /// As for [`Store::insert`] and [`Store::checkpoint`].
     pub fn compact(&mut self, note: &[u8]) -> Result<Compacted, StorageError> {
-        let pages_before = u64::from(self.freelist.page_count());
+        let pages_before = self.space_use().all;
 
         // What was freed before becomes available with these.
         self.checkpoint(note)?;
@@ -155,15 +194,13 @@ impl Store {
         let mut walk = self.begin_compaction()?;
         while self.move_some(&mut walk, STEP_PAGES)? {}
 
-        // The first checkpoint makes the moves durable. The next two free the old places in both
-        // superblocks. The lists of the last one are near the beginning of the file.
-        for _ in 0..3 {
+        for _ in 0..CHECKPOINTS_BEFORE_CUT {
             self.checkpoint(note)?;
         }
 
         while self.cut_some(STEP_PAGES)? {}
         self.checkpoint(note)?;
-        Ok(Compacted { pages_before, pages_after: u64::from(self.freelist.page_count()) })
+        Ok(Compacted { pages_before, pages_after: self.space_use().all })
     }
 
     /// Begins a walk that moves all pages behind the place where the file could end if it had no
@@ -174,6 +211,18 @@ impl Store {
     /// As for [`Store::insert`].
     pub fn begin_compaction(&mut self) -> Result<Compaction, StorageError> {
         self.begin_write()?;
+        let page_count = self.freelist.page_count();
+        let lowering = |map: &mut PageMap| {
+            // Stored chunks still have the extents of deleted pages.
+            if map.sectors.places() > 2 * map.pages_of_next_copy(page_count, page_count.into()) {
+                map.renew_copies();
+            }
+            Relocation::lowering(map)
+        };
+        if let Some(walk) = self.shared.pager.change_map(lowering) {
+            return Ok(Compaction::new(Goal::Relocate(walk)));
+        }
+
         let used = FIRST_PAGE + self.freelist.used().len() as u32;
         let end = if self.secure_room() {
             used.saturating_add(used / PAGES_PER_BRANCH)
@@ -182,14 +231,23 @@ impl Store {
             // none on disk.
             used.max(self.shared.pager.stored_pages())
         };
-        Ok(Compaction { goal: Goal::Move { end }, tree: Bytes::new(), key: Vec::new() })
+        Ok(Compaction::new(Goal::Move { end }))
+    }
+
+    /// Begins a walk that compresses the pages of version 1, and joins fragments of free space.
+    /// The file grows as with [`Store::begin_packing`]. `None` in a file of version 1.
+    #[doc(hidden)]
+    pub fn begin_rewriting(&self) -> Option<Compaction> {
+        self.shared
+            .pager
+            .with_map(|map| Compaction::new(Goal::Relocate(Relocation::rewriting(map))))
     }
 
     /// Begins a walk that packs neighbouring leaves wherever that frees one in `one_in` of them.
     /// The file grows by the packed leaves until checkpoints have freed the old ones.
     #[doc(hidden)]
     pub fn begin_packing(one_in: usize) -> Compaction {
-        Compaction { goal: Goal::Pack { one_in }, tree: Bytes::new(), key: Vec::new() }
+        Compaction::new(Goal::Pack { one_in })
     }
 
     /// Continues a walk for about `pages` pages, or more if a value is long. Returns whether there
@@ -199,6 +257,25 @@ impl Store {
     ///
     /// As for [`Store::insert`].
     pub fn move_some(&mut self, walk: &mut Compaction, pages: usize) -> Result<bool, StorageError> {
+        match walk.goal {
+            Goal::Relocate(ref mut walk) => self.relocate_some(walk, pages),
+            // The file has changed its version since the walk began.
+            Goal::Move { .. } if self.shared.pager.is_compressed() => Ok(false),
+            Goal::Move { end } => self.walk_trees(walk, pages, &move |store, at, left| {
+                store.move_leaf(at, PageId(end), left)
+            }),
+            Goal::Pack { one_in } => {
+                self.walk_trees(walk, pages, &move |store, at, _| store.pack_window(at, one_in))
+            }
+        }
+    }
+
+    fn walk_trees(
+        &mut self,
+        walk: &mut Compaction,
+        pages: usize,
+        step: &TreeStep,
+    ) -> Result<bool, StorageError> {
         let mut seen = 0;
         while seen < pages {
             self.begin_write()?;
@@ -212,11 +289,7 @@ impl Store {
                 walk.key = Vec::new();
             }
 
-            let at = (&walk.tree[..], &walk.key[..]);
-            let moved = match walk.goal {
-                Goal::Move { end } => self.move_leaf(at, PageId(end), pages - seen)?,
-                Goal::Pack { one_in } => self.pack_window(at, one_in)?,
-            };
+            let moved = step(self, (&walk.tree, &walk.key), pages - seen)?;
             seen += moved.pages;
             match moved.next {
                 Some(key) => walk.key = key,
@@ -245,12 +318,17 @@ impl Store {
     #[doc(hidden)]
     pub fn begin_cut(&mut self, pages: usize) -> Result<Cut, StorageError> {
         self.begin_write()?;
-        let before = self.freelist.page_count();
-        let after = self.freelist.cut(pages as u32);
-        self.shared.pager.begin_cut(after);
-
-        let is_complete = ((before - after) as usize) < pages;
-        Ok(Cut { shared: self.shared.clone(), is_shorter: after < before, is_complete })
+        let end = if self.shared.pager.is_compressed() {
+            self.freelist.cut(u32::MAX);
+            let is_writing = self.shared.progress.lock().is_writing;
+            CutEnd::Sectors { lists: if is_writing { self.places_for_lists(0) } else { 0 } }
+        } else {
+            let before = self.freelist.page_count();
+            let after = self.freelist.cut(pages as u32);
+            self.shared.pager.begin_cut(after);
+            CutEnd::Pages((before - after).into())
+        };
+        Ok(Cut { shared: self.shared.clone(), pages: pages as u64, end })
     }
 
     /// Moves the leaf of `key`, the branches above it, and the chains of its long values from that

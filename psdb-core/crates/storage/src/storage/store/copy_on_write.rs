@@ -31,7 +31,7 @@ impl Store {
         }
 
         let count = cache.surplus(self.unwritten.len()).min(MAX_WRITTEN_AHEAD);
-        if count > 0 && self.secure_room() {
+        if count > 0 && self.secure_room_ahead() {
             self.shared.pager.write(self.unwritten.drain(..count))?;
         }
         Ok(())
@@ -126,6 +126,7 @@ impl Store {
                 freed: self.era.current,
             },
         };
+        pager.change_map(|map| map.retire(pointer.id));
         let discard = &mut |id| drop(pager.discard(id));
         let was_used = self.freelist.free(pointer.id, lifetime, checkpoint, &self.era, discard);
 

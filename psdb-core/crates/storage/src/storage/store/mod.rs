@@ -21,6 +21,7 @@
 //!
 //! - `open`, `draft`, `compact`: opening, making and shrinking a file. `catalog`: its trees.
 //! - `pack`: fewer leaves for the same entries. `growth`: whether the disk has room for the pages.
+//! - `relocate`: other sectors for the same pages. `search`: pages whose map is lost.
 //! - `dropped`: trees that disappear at once and are freed little by little.
 //! - `insert`, `remove`: the writer's walks. `copy_on_write`: which pages it may change in place.
 //!   `spare_pages`: memory for its copies.
@@ -56,9 +57,11 @@ mod leaves;
 mod open;
 mod pack;
 mod read;
+mod relocate;
 mod remove;
 mod salvage;
 mod scrub;
+mod search;
 mod snapshot;
 mod snapshot_tracker;
 mod spare_pages;
@@ -84,7 +87,7 @@ use crate::env::lock::{Mutex, rank};
 pub use catalog::MAX_NAME_BYTES;
 pub(super) use catalog::{Catalog, Root, encode as encode_catalog};
 pub use check::{Damage, StoreReport, TreeReport, Visit};
-pub use compact::Cut;
+pub use compact::{CHECKPOINTS_BEFORE_CUT, Cut};
 pub use compact::{Compacted, Compaction};
 pub use cursor::{Direction, Range};
 pub use draft::Draft;
@@ -247,9 +250,24 @@ impl Store {
         self.shared.pager.check_usable().is_err()
     }
 
-    /// How many bytes the file will grow when all its pages are written.
+    /// How many bytes the file will grow at most when all its pages are written.
     pub fn missing_bytes(&self) -> u64 {
-        self.shared.pager.missing_bytes(self.freelist.page_count())
+        self.shared.pager.missing_bytes(self.freelist.page_count(), 0)
+    }
+
+    /// Compresses all pages that are written from now on. With its next checkpoint the file has
+    /// version 2, which release 0.1.2 cannot read. Does nothing during a checkpoint.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Store::insert`].
+    #[doc(hidden)]
+    pub fn compress(&mut self) -> Result<(), StorageError> {
+        let pager = &self.shared.pager;
+        if pager.is_compressed() || self.shared.progress.lock().is_writing {
+            return Ok(());
+        }
+        pager.begin_compressing(&self.freelist.unavailable(), self.freelist.used())
     }
 
     /// The current sizes. Looks through the lists of free pages.
@@ -292,6 +310,7 @@ impl Store {
         // The lists of the last checkpoint are replaced. Their places get free when no superblock
         // leads to them. No snapshot sees them.
         for id in std::mem::take(&mut self.lists) {
+            self.shared.pager.change_map(|map| map.retire(id));
             let last = Some(self.generation - 1);
             let was_used =
                 self.freelist.free(id, Lifetime::default(), last, &self.era, &mut |_| ());

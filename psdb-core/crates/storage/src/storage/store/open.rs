@@ -1,8 +1,8 @@
 //! Opening and creating page files.
 //!
 //! Recovery reads both superblocks. A superblock is good if its checksum is right and its catalog,
-//! its list of used pages and its roots can be read. Recovery takes the newer good one. Then it
-//! writes one superblock:
+//! its list of used pages, its page map and its roots can be read. Recovery takes the newer good
+//! one. Then it writes one superblock:
 //!
 //! - Normally it writes the same superblock again, in its place. After a failed sync the system may
 //!   show bytes that are not on the disk, and another sync does not write them. Only the superblock
@@ -40,7 +40,9 @@ use crate::sorted::Sort as _;
 use crate::storage::StorageError;
 use crate::storage::checkpoint::Progress;
 use crate::storage::freelist::{Freelist, PageSet};
+use crate::storage::page::image::SECTOR_BYTES;
 use crate::storage::page::{Kind, PAGE_BYTES, Page, PageId, Pointer};
+use crate::storage::page_map::{Occupied, PageMap, StoredMap};
 use crate::storage::pager::{PageCache, Pager};
 use crate::storage::superblock::{self, Chain, Superblock};
 
@@ -61,17 +63,27 @@ pub struct Opened {
 }
 
 /// A checkpoint that was read from the file.
+#[derive(Clone)]
 pub(super) struct Loaded {
     pub(super) superblock: Superblock,
     pub(super) catalog: Catalog,
     pub(super) used: PageSet,
     /// The pages of the catalog and of the list of used pages.
     pub(super) lists: Vec<PageId>,
+    /// `None` in version 1.
+    pub(super) map: Option<StoredMap>,
+}
+
+impl Loaded {
+    fn occupied(&self) -> Occupied<'_> {
+        let Superblock { slot, generation, .. } = self.superblock;
+        Occupied { slot, generation, used: &self.used, map: self.map.as_ref() }
+    }
 }
 
 impl Store {
     /// Opens the page file at `path`, or makes it if there is none. Its directory must exist. Its
-    /// pages share `cache` with those of other stores.
+    /// pages share `cache` with those of other stores, and are compressed when they are written.
     ///
     /// Only one store at a time may have a file open. It is open as long as the store, a snapshot
     /// or a checkpoint exists.
@@ -86,11 +98,14 @@ impl Store {
         path: &Path,
         cache: PageCache,
     ) -> Result<(Store, Opened), StorageError> {
-        Store::open_with(disk, path, &cache, false)
+        let (mut store, opened) = Store::open_with(disk, path, &cache, false)?;
+        store.compress()?;
+        Ok((store, opened))
     }
 
-    /// As [`Store::open`]. With `notes_name_states`, two checkpoints with the same note are equally
-    /// good for the caller, unless the note is empty.
+    /// As [`Store::open`], but the file keeps its version until [`Store::compress`]. With
+    /// `notes_name_states`, two checkpoints with the same note are equally good for the caller,
+    /// unless the note is empty.
     ///
     /// # Errors
     ///
@@ -166,7 +181,7 @@ impl Store {
         let pager =
             Pager::new(disk.open(path, OpenMode::Read).ok()?, path, PageCache::new(1 << 20));
         let (first, second) = (read_superblock(&pager, 0).ok()?, read_superblock(&pager, 1).ok()?);
-        let end = PageId(first.page_count.max(second.page_count)).offset();
+        let end = first.end_bytes().max(second.end_bytes());
         Some((if first.generation < second.generation { first.note } else { second.note }, end))
     }
 
@@ -201,16 +216,13 @@ impl Store {
 
         // A newer superblock leads to damage: replace it by a copy of the good one.
         if newest_generation > Some(newest.superblock.generation) {
-            let good = newest.superblock.clone();
-            let generation = newest_generation.map_or(0, |seen| seen + 1);
-            newest.superblock = Superblock { slot: 1 - good.slot, generation, ..newest.superblock };
-            let catalog = Catalog::new();
-            let used = newest.used.clone();
-            older = Some(Loaded { superblock: good, catalog, used, lists: Vec::new() });
+            older = Some(newest.clone());
+            newest.superblock.slot = 1 - newest.superblock.slot;
+            newest.superblock.generation = newest_generation.map_or(0, |seen| seen + 1);
         }
 
         let superblock = newest.superblock.clone();
-        let store = Store::assemble(pager, newest, older);
+        let store = Store::assemble(pager, newest, older)?;
         if is_unconfirmed {
             store.shared.progress.lock().is_unconfirmed = true;
         } else {
@@ -229,14 +241,22 @@ impl Store {
         found.sort_small_by_key(|(superblock, _)| superblock.generation);
         let mut whole: Vec<Loaded> = found.into_iter().filter_map(|(_, loaded)| loaded).collect();
         match whole.pop() {
-            Some(newest) => Ok(Store::assemble(pager, newest, whole.pop())),
+            Some(newest) => Store::assemble(pager, newest, whole.pop()),
             None => Err(damage.pop().unwrap_or_else(none)),
         }
     }
 
     /// Makes a store of the checkpoints that were read.
-    fn assemble(pager: Pager, newest: Loaded, older: Option<Loaded>) -> Store {
-        let Loaded { superblock, catalog, used, lists } = newest;
+    pub(super) fn assemble(
+        pager: Pager,
+        newest: Loaded,
+        older: Option<Loaded>,
+    ) -> Result<Store, StorageError> {
+        let end = pager.file_bytes()? / SECTOR_BYTES as u64;
+        let map = || PageMap::new(end, newest.occupied(), older.as_ref().map(Loaded::occupied));
+        pager.use_map(newest.map.is_some().then(map));
+
+        let Loaded { superblock, catalog, used, lists, .. } = newest;
         let generation = superblock.generation;
         let older_used = older.as_ref().map(|older| older.used.clone()).unwrap_or_default();
         let freelist = Freelist::new(superblock.page_count, used, &older_used, generation);
@@ -251,7 +271,7 @@ impl Store {
         let eras = Arc::new(SnapshotTracker::default());
         let era = eras.now();
         let shared = Arc::new(Shared { pager, progress: Mutex::new(progress), eras });
-        Store {
+        Ok(Store {
             shared,
             catalog,
             freelist,
@@ -264,7 +284,7 @@ impl Store {
             repeated_pages: 0,
             last_leaf: super::insert::LastLeaf::default(),
             spare: super::spare_pages::SparePages::default(),
-        }
+        })
     }
 }
 
@@ -326,6 +346,9 @@ pub(super) fn read_superblock(pager: &Pager, slot: usize) -> Result<Superblock, 
 
 /// Reads the checkpoint that a superblock leads to, down to the roots of its trees.
 fn load(pager: &Pager, superblock: Superblock) -> Result<Loaded, StorageError> {
+    let map = load_map(pager, &superblock)?;
+    pager.use_map(map.as_ref().map(PageMap::for_reading));
+
     let (catalog_bytes, mut lists) = load_chain(pager, superblock.catalog)?;
     let catalog = catalog::decode(&catalog_bytes)
         .map_err(|reason| pager.corrupt(superblock.catalog.head.id, reason))?;
@@ -342,7 +365,15 @@ fn load(pager: &Pager, superblock: Superblock) -> Result<Loaded, StorageError> {
             return Err(pager.corrupt(page.id, reason));
         }
     }
-    Ok(Loaded { superblock, catalog, used, lists })
+    Ok(Loaded { superblock, catalog, used, lists, map })
+}
+
+/// Reads the page map of a checkpoint, if it has one.
+pub(super) fn load_map(
+    pager: &Pager,
+    superblock: &Superblock,
+) -> Result<Option<StoredMap>, StorageError> {
+    superblock.map.map(|root| StoredMap::read(pager, root, superblock.page_count)).transpose()
 }
 
 /// Reads a chain of overflow pages. Returns its content and its pages.
@@ -376,17 +407,15 @@ pub(super) fn write_empty(file: &dyn File) -> io::Result<()> {
     let catalog_page = PageId(2);
     let used_page = PageId(3);
     let page_count = 4;
-    let used = [catalog_page, used_page].into_iter().fold(PageSet::default(), |mut set, id| {
-        set.insert(id);
-        set
-    });
+    let used = PageSet::from_iter([catalog_page, used_page]);
 
     let catalog = write_list(file, catalog_page, &catalog::encode(&Catalog::new()))?;
     let used_pages = write_list(file, used_page, &used.encode(page_count))?;
 
     for (slot, generation) in [(0, EMPTY_GENERATION - 1), (1, EMPTY_GENERATION)] {
         let note = Bytes::new();
-        let superblock = Superblock { slot, generation, page_count, catalog, used_pages, note };
+        let superblock =
+            Superblock { slot, generation, page_count, catalog, used_pages, note, map: None };
         file.write_at(&superblock.encode(), superblock::offset(slot))?;
     }
     Ok(())

@@ -18,6 +18,7 @@ use super::compact::Moved;
 use super::insert::Step;
 use super::{Root, Snapshot, Store, read};
 use crate::storage::StorageError;
+use crate::storage::page::image::PAGE_SECTORS;
 use crate::storage::page::{Kind, Page, Pointer};
 use crate::storage::pager::Pager;
 
@@ -132,8 +133,8 @@ impl Store {
 }
 
 impl Snapshot {
-    /// Estimates how many pages a walk of [`Store::begin_packing`] would free. Reads up to 256
-    /// leaves of each tree.
+    /// Estimates how much space a walk of [`Store::begin_packing`] would free, in the unit of
+    /// [`Store::space_use`]. Reads up to 256 leaves of each tree.
     ///
     /// # Errors
     ///
@@ -141,7 +142,9 @@ impl Snapshot {
     #[doc(hidden)]
     pub fn packable_pages(&self, one_in: usize) -> Result<u64, StorageError> {
         let roots = self.trees().filter_map(|tree| self.root(tree).page);
-        roots.map(|root| packable_below(self.pager(), (root, 1), SAMPLES, one_in)).sum()
+        let pages = roots.map(|root| packable_below(self.pager(), (root, 1), SAMPLES, one_in));
+        let pages = pages.sum::<Result<u64, _>>()?;
+        Ok(self.pager().with_map(|map| map.sectors_for(pages) / PAGE_SECTORS).unwrap_or(pages))
     }
 }
 

@@ -1,29 +1,31 @@
 //! Salvage: reads the undamaged part of a damaged file, and repairs what can be made again.
 //!
-//! The list of used pages can be made again from the trees, if they are undamaged. A page of a tree
-//! cannot be made again: its content is lost, and the replica must be rebuilt from its peers. Until
-//! then, everything on the other pages can be read.
+//! The list of used pages and the page map can be made again from the trees, if they are undamaged.
+//! A page of a tree cannot be made again: its content is lost, and the replica must be rebuilt from
+//! its peers. Until then, everything on the other pages can be read.
 //!
 //! **Not supported:** reading pages that nothing leads to any more.
 
 use std::path::Path;
 
 use super::check::{CHECK_CACHE_BYTES, Check, StoreReport, Visit};
-use super::open::{load_all, load_chain, read_superblock};
+use super::open::{Loaded, load_all, load_chain, load_map, read_superblock};
+use super::search::find_pages;
 use super::{Catalog, Store, catalog};
-use crate::env::{Disk, File, OpenMode};
+use crate::env::{Disk, OpenMode};
 use crate::storage::StorageError;
-use crate::storage::freelist::PageSet;
-use crate::storage::page::{OVERFLOW_BYTES, Page, PageId, Pointer};
+use crate::storage::freelist::{FIRST_PAGE, Freelist, PageSet};
+use crate::storage::page::PageId;
+use crate::storage::page_map::{PageMap, StoredMap};
 use crate::storage::pager::{PageCache, Pager};
-use crate::storage::superblock::{self, Chain, Superblock};
+use crate::storage::superblock::Superblock;
 
 /// The result of a repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Repaired {
     /// The file is sound, or opening it repairs the damage.
     Sound,
-    /// Its list of used pages was made again.
+    /// Its list of used pages and its page map were made again.
     UsedPages,
     /// The trees themselves are damaged, as the report says; nothing was changed.
     Impossible(StoreReport),
@@ -34,6 +36,7 @@ struct Candidate {
     superblock: Superblock,
     catalog: Catalog,
     catalog_pages: Vec<PageId>,
+    map: Option<StoredMap>,
 }
 
 impl Store {
@@ -65,9 +68,9 @@ impl Store {
     /// As for [`Store::salvage`].
     pub fn repair_file(disk: &dyn Disk, path: &Path) -> Result<Repaired, StorageError> {
         let pager = open_pager(disk, path, OpenMode::Write)?;
+        let (found, _) = load_all(&open_pager(disk, path, OpenMode::Read)?)?;
         let candidate = newest_candidate(&pager)?;
         let generation = candidate.superblock.generation;
-        let (found, _) = load_all(&pager)?;
         let is_whole = |(superblock, loaded): &(Superblock, Option<_>)| {
             superblock.generation == generation && loaded.is_some()
         };
@@ -85,8 +88,16 @@ impl Store {
         }
 
         let used = check.reached;
-        write_used_pages(&pager, &candidate.superblock, used)?;
+        write_lists(pager, candidate, used)?;
         Ok(Repaired::UsedPages)
+    }
+
+    /// Whether a superblock of the file at `path` says that it has compressed pages.
+    #[doc(hidden)]
+    pub fn is_file_compressed(disk: &dyn Disk, path: &Path) -> bool {
+        open_pager(disk, path, OpenMode::Read).is_ok_and(|pager| {
+            (0..2).any(|slot| read_superblock(&pager, slot).is_ok_and(|found| found.map.is_some()))
+        })
     }
 }
 
@@ -96,16 +107,21 @@ fn open_pager(disk: &dyn Disk, path: &Path, mode: OpenMode) -> Result<Pager, Sto
     Ok(Pager::new(file, path, PageCache::new(CHECK_CACHE_BYTES)))
 }
 
-/// Returns the newest checkpoint whose catalog can be read.
+/// Returns the newest checkpoint whose catalog can be read. The pager then reads its pages.
 fn newest_candidate(pager: &Pager) -> Result<Candidate, StorageError> {
     let mut newest: Option<Candidate> = None;
     let mut damage = None;
     for slot in 0..2 {
         let candidate = read_superblock(pager, slot).and_then(|superblock| {
+            let map = match load_map(pager, &superblock) {
+                Err(StorageError::Corrupt { .. }) => Some(find_pages(pager, &superblock)?),
+                map => map?,
+            };
+            pager.use_map(map.as_ref().map(PageMap::for_reading));
             let (bytes, catalog_pages) = load_chain(pager, superblock.catalog)?;
             let catalog = catalog::decode(&bytes)
                 .map_err(|reason| pager.corrupt(superblock.catalog.head.id, reason))?;
-            Ok(Candidate { superblock, catalog, catalog_pages })
+            Ok(Candidate { superblock, catalog, catalog_pages, map })
         });
 
         match candidate {
@@ -119,56 +135,22 @@ fn newest_candidate(pager: &Pager) -> Result<Candidate, StorageError> {
             Err(error) => return Err(error),
         }
     }
+    pager.use_map(newest.as_ref().and_then(|newest| newest.map.as_ref()).map(PageMap::for_reading));
     newest.ok_or_else(|| {
         damage.unwrap_or_else(|| StorageError::corrupt(pager.path(), 0, "there is no superblock"))
     })
 }
 
-/// Writes a new list of used pages behind the end of the file, and then a superblock that leads to
-/// it.
-fn write_used_pages(
-    pager: &Pager,
-    superblock: &Superblock,
-    mut used: PageSet,
-) -> Result<(), StorageError> {
-    let file_bytes = file_bytes(pager.file())
-        .map_err(|error| StorageError::io("measure", pager.path(), error))?;
-    let first = superblock.page_count.max(file_bytes.div_ceil(PageId(1).offset()) as u32);
+/// Takes a checkpoint of the same trees. It is written behind the end of the file, because the
+/// other checkpoint may use any place.
+fn write_lists(pager: Pager, found: Candidate, used: PageSet) -> Result<(), StorageError> {
+    let Candidate { superblock, catalog, catalog_pages: lists, map } = found;
+    let page_count = superblock.page_count.max(pager.stored_pages().saturating_add(1));
+    let all = (FIRST_PAGE..page_count).map(PageId).collect();
+    let freelist = Freelist::new(page_count, used.clone(), &all, superblock.generation);
 
-    // The list has one bit for each page, and its own pages count as well.
-    let mut page_count = first;
-    while (page_count - first) as usize * OVERFLOW_BYTES < PageSet::encoded_bytes(page_count) {
-        used.insert(PageId(page_count));
-        page_count += 1;
-    }
-
-    let content = used.encode(page_count);
-
-    let generation = superblock.generation + 1;
-
-    let mut next = None;
-    for (id, payload) in (first..page_count).zip(content.chunks(OVERFLOW_BYTES)).rev() {
-        let id = PageId(id);
-        let mut page = Page::overflow(generation, payload, next);
-        let checksum = Some(page.seal(id));
-        pager.write_uncached(id, &page)?;
-        next = Some(Pointer { id, generation, checksum });
-    }
-
-    pager.sync()?;
-
-    let head = next.expect("the list has a page at least");
-    let repaired = Superblock {
-        slot: 1 - superblock.slot,
-        generation,
-        page_count,
-        used_pages: Chain { head, length: content.len() as u32 },
-        ..superblock.clone()
-    };
-    pager.write_bytes(&repaired.encode(), superblock::offset(repaired.slot))?;
-    pager.sync()
-}
-
-fn file_bytes(file: &dyn File) -> std::io::Result<u64> {
-    file.len()
+    let mut store = Store::assemble(pager, Loaded { superblock, catalog, used, lists, map }, None)?;
+    store.freelist = freelist;
+    store.shared.pager.change_map(PageMap::keep_free_sectors);
+    store.checkpoint(&store.note()).map(drop)
 }

@@ -8,10 +8,11 @@
 
 use bytes::Bytes;
 
-use super::open::read_superblock;
+use super::open::{load_map, read_superblock};
 use super::{Snapshot, Store};
 use crate::storage::StorageError;
 use crate::storage::page::{Kind, Page, Pointer, Value};
+use crate::storage::page_map::PageMap;
 use crate::storage::pager::{Alarm, Pager};
 
 /// Where a scrub continues: a tree, and the first key that was not read.
@@ -62,6 +63,9 @@ impl Snapshot {
             if slot == newest.slot && found != newest {
                 return Err(StorageError::corrupt(pager.path(), 0, "a superblock is outdated"));
             }
+            load_map(pager, &found).or_else(|_| load_map(pager, &found)).inspect_err(|_| {
+                pager.change_map(PageMap::renew_copies);
+            })?;
             for list in [found.catalog, found.used_pages] {
                 let mut next = Some(list.head);
                 while let Some(pointer) = next {
@@ -132,7 +136,8 @@ mod tests {
 
     use super::*;
     use crate::env::{Disk, OpenMode, SimDisk};
-    use crate::storage::{PAGE_BYTES, PageCache};
+    use crate::storage::PageCache;
+    use crate::storage::page::image::SECTOR_BYTES;
 
     fn is_whole(trees: &Snapshot) -> bool {
         let mut next = Some(ScrubPosition::default());
@@ -158,7 +163,7 @@ mod tests {
 
         let file = disk.open(path, OpenMode::Write).unwrap();
         let mut found = 0;
-        for offset in (100..file.len().unwrap()).step_by(PAGE_BYTES) {
+        for offset in (4..file.len().unwrap()).step_by(SECTOR_BYTES) {
             let mut byte = [0];
             file.read_exact_at(&mut byte, offset).unwrap();
             file.write_at(&[!byte[0]], offset).unwrap();

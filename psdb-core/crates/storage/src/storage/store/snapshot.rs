@@ -52,6 +52,19 @@ impl Snapshot {
         self.pager().file().len().unwrap_or(0)
     }
 
+    /// The size of the pages in the file: without compression, and as they are stored. A file of
+    /// version 1 counts as a whole. Does not use the disk.
+    #[doc(hidden)]
+    pub fn page_bytes(&self) -> (u64, u64) {
+        self.pager().page_bytes()
+    }
+
+    /// Whether the store compresses its pages.
+    #[doc(hidden)]
+    pub fn is_compressed(&self) -> bool {
+        self.pager().is_compressed()
+    }
+
     pub(super) fn root(&self, tree: &[u8]) -> Root {
         self.0.catalog.get(tree).copied().unwrap_or_default()
     }

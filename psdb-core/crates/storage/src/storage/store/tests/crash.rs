@@ -51,16 +51,24 @@ fn run_until(
     (n, fault): (u64, Fault),
     ahead: AheadWriter,
     has_readers: bool,
+    first_compressed_part: usize,
 ) -> Run {
     let mut trees = Trees::new();
     let mut allowed = vec![(Vec::new(), trees.clone())];
-    let opened =
-        if ahead == AheadWriter::Owner { open_with_owner_writing_ahead(disk) } else { open(disk) };
+    let opened = if ahead == AheadWriter::Owner {
+        open_with_owner_writing_ahead(disk)
+    } else {
+        open_as(disk, false)
+    };
     let (mut store, _) = opened.unwrap();
     disk.fail_at(n, fault);
 
     let mut snapshots = Vec::new();
     for (at, (changes, ends_with_checkpoint)) in workload.iter().enumerate() {
+        if at == first_compressed_part && store.compress().is_err() {
+            return Run { allowed, was_interrupted: true };
+        }
+
         // The first snapshot stays to the end, and each later one for one part.
         snapshots.truncate(1);
         if has_readers && at % 2 == 1 {
@@ -128,7 +136,14 @@ fn run_until(
 fn check_one(workload: &[Part], n: u64, fault: Fault, seed: u64, ahead: AheadWriter) -> bool {
     let context = format!("{fault:?} at {n}, seed {seed}, written ahead by {ahead:?}");
     let disk = disk_with_seed(seed);
-    let run = run_until(&disk, workload, (n, fault), ahead, !seed.is_multiple_of(3));
+    let run = run_until(
+        &disk,
+        workload,
+        (n, fault),
+        ahead,
+        !seed.is_multiple_of(3),
+        [0, 0, 0, 2, 99][seed as usize % 5],
+    );
 
     disk.clear_faults();
     disk.power_on();
@@ -192,11 +207,8 @@ fn a_fixed_workload_survives_power_loss_at_every_operation() {
         let changes = (from..from + count).map(|n| {
             let key = format!("key-{n:05}").into_bytes();
             let length = if n % 17 == 0 { 9_000 } else { 150 + n as usize % 700 };
-            let change = if removes {
-                Change::Remove(key)
-            } else {
-                Change::Insert(key, vec![n as u8; length])
-            };
+            let change =
+                if removes { Change::Remove(key) } else { Change::Insert(key, noise(n, length)) };
             (b"documents".to_vec(), change)
         });
         (changes.collect(), true)

@@ -4,6 +4,7 @@
 use super::*;
 use crate::env::{Disk, OpenMode};
 use crate::storage::page::PAGE_BYTES;
+use crate::storage::page::image::SECTOR_BYTES;
 
 /// Makes a small file with a branch, a chain, free pages and two trees. Returns its content.
 fn example(disk: &SimDisk, closes: bool) -> Trees {
@@ -11,7 +12,7 @@ fn example(disk: &SimDisk, closes: bool) -> Trees {
     let mut trees = Trees::new();
     let mut insert = |store: &mut Store, tree: &[u8], n: u32, length: usize| {
         let key = format!("key-{n:05}").into_bytes();
-        Change::Insert(key, vec![n as u8; length]).apply(store, &mut trees, tree);
+        Change::Insert(key, noise(n, length)).apply(store, &mut trees, tree);
     };
     for n in 0..30 {
         insert(&mut store, b"documents", n, 700);
@@ -84,7 +85,8 @@ fn flipped_bytes_of_a_closed_file_are_found_or_harmless() {
 
     // Every byte of all headers, and some other bytes of every page. Other tests, next to the code
     // that decodes pages and superblocks, cover every byte.
-    let all = (0..bytes.len()).filter(|at| at % PAGE_BYTES < 64 || at % 29 == 0);
+    let all =
+        (0..bytes.len()).filter(|at| at % PAGE_BYTES < 64 || at % SECTOR_BYTES < 8 || at % 29 == 0);
 
     for at in all {
         let (examined, reported) = flipped(&bytes, at, 1 << (at % 8));
@@ -97,7 +99,7 @@ fn flipped_bytes_of_a_closed_file_are_found_or_harmless() {
             }
             Err(StorageError::Corrupt { offset, .. }) => {
                 assert!(reported, "byte {at}");
-                assert_eq!(offset / PAGE_BYTES as u64, (at / PAGE_BYTES) as u64, "byte {at}");
+                assert!((offset..offset + PAGE_BYTES as u64).contains(&(at as u64)), "byte {at}");
                 found += 1;
             }
             Err(error) => panic!("byte {at}: {error}"),
@@ -118,12 +120,12 @@ fn a_damaged_checkpoint_gives_the_one_before_and_says_so() {
     assert!(report.is_sound() && report.trees.len() == 2, "{report:?}");
 
     let mut older = 0;
-    for at in (2 * PAGE_BYTES..bytes.len()).step_by(PAGE_BYTES) {
+    for at in (2 * PAGE_BYTES..bytes.len()).step_by(SECTOR_BYTES) {
         let disk = SimDisk::new();
         disk.create_dir_all(Path::new("/data")).unwrap();
         disk.open(path(), OpenMode::Create).unwrap().write_at(&bytes, 0).unwrap();
         let file = disk.open(path(), OpenMode::Write).unwrap();
-        file.write_at(b"damage", at as u64 + 100).unwrap();
+        file.write_at(b"damage", at as u64 + 4).unwrap();
         file.sync().unwrap();
         disk.sync_dir(Path::new("/data")).unwrap();
 
@@ -154,21 +156,25 @@ fn a_page_in_the_place_of_another_is_found() {
     let disk = disk();
     let trees = example(&disk, true);
     let bytes = bytes_of(&disk);
-    let pages = bytes.len() / PAGE_BYTES;
+    let (store, _) = open(&disk).unwrap();
+    let images = store.shared.pager.with_map(|map| map.images_in(&(0..u64::MAX))).unwrap();
 
     let mut found = 0;
     let mut harmless = 0;
-    for (from, to) in (2..pages).flat_map(|from| (2..pages).map(move |to| (from, to))) {
+    for ((source, from), (target, to)) in
+        images.iter().flat_map(|from| images.iter().map(move |to| (from, to)))
+    {
         let disk = SimDisk::volatile();
         disk.create_dir_all(Path::new("/data")).unwrap();
         let file = disk.open(path(), OpenMode::Create).unwrap();
         file.write_at(&bytes, 0).unwrap();
 
-        let page = &bytes[from * PAGE_BYTES..(from + 1) * PAGE_BYTES];
-        file.write_at(page, (to * PAGE_BYTES) as u64).unwrap();
+        let page = &bytes[source.offset() as usize..]
+            [..source.count().min(target.count()) as usize * SECTOR_BYTES];
+        file.write_at(page, target.offset()).unwrap();
         match examine(&disk) {
             Ok(content) => {
-                assert_eq!(content, trees, "page {from} in place of {to}");
+                assert_eq!(content, trees, "{from} in place of {to}");
                 harmless += 1;
             }
             Err(StorageError::Corrupt { .. }) => found += 1,
@@ -186,7 +192,7 @@ fn a_lost_write_of_a_page_is_found() {
     let mut older = Vec::new();
     for round in 0..12_u8 {
         for n in 0..30_u32 {
-            store.insert(b"t", &n.to_be_bytes(), &[round; 700]).unwrap();
+            store.insert(b"t", &n.to_be_bytes(), &noise(n + u32::from(round), 700)).unwrap();
         }
         older.push(bytes_of(&disk));
         store.checkpoint(&[round]).unwrap();
@@ -198,7 +204,7 @@ fn a_lost_write_of_a_page_is_found() {
     let mut found = 0;
     let mut harmless = 0;
     for image in &older {
-        for at in (2 * PAGE_BYTES..image.len()).step_by(PAGE_BYTES) {
+        for at in (2 * PAGE_BYTES..image.len() - PAGE_BYTES).step_by(PAGE_BYTES) {
             let file = disk.open(path(), OpenMode::Write).unwrap();
             file.write_at(&newest, 0).unwrap();
             file.write_at(&image[at..at + PAGE_BYTES], at as u64).unwrap();

@@ -47,9 +47,9 @@ fn read(disk: &SimDisk, path: &str) -> Vec<u8> {
 }
 
 /// Returns the bytes of a page file with two entries and one checkpoint.
-fn page_file() -> Vec<u8> {
+fn page_file(compresses: bool) -> Vec<u8> {
     let disk = disk();
-    let (mut store, _) = open(&disk).unwrap();
+    let (mut store, _) = open_as(&disk, compresses).unwrap();
     store.insert(b"documents", b"ada", b"36").unwrap();
     store.insert(b"documents", b"bob", b"41").unwrap();
     store.checkpoint(b"applied 7").unwrap();
@@ -77,7 +77,8 @@ fn log_and_identity() -> (Vec<u8>, Vec<u8>) {
 
 #[test]
 fn the_dumps_in_the_docs_are_those_of_real_files() {
-    let pages = page_file();
+    let pages = page_file(false);
+    let compressed = page_file(true);
     let page = |number: usize| number * PAGE_BYTES;
     let (log, identity) = log_and_identity();
     let dumps = [
@@ -85,6 +86,7 @@ fn the_dumps_in_the_docs_are_those_of_real_files() {
         ("leaf", dump(&pages, page(4), page(5))),
         ("catalog", dump(&pages, page(5), page(5) + 96)),
         ("used pages", dump(&pages, page(6), page(6) + 64)),
+        ("image", dump(&compressed, page(4), page(4) + 512)),
         ("log", dump(&log, 0, log.len())),
         ("identity", dump(&identity, 0, identity.len())),
     ];

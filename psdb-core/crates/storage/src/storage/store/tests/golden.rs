@@ -119,7 +119,7 @@ impl Script {
     }
 
     fn open(&mut self) {
-        match open(&self.disk) {
+        match open_as(&self.disk, false) {
             Ok((store, opened)) => {
                 let generation = opened.generation;
                 let note = text(&opened.note);
@@ -172,7 +172,7 @@ fn show(store: &Store, pointer: Pointer, depth: usize, output: &mut String) {
 fn scripts_give_what_was_reviewed() {
     psdb_golden::run_scripts("storage/store/testscripts", |commands| {
         let disk = disk();
-        let store = Some(open(&disk).unwrap().0);
+        let store = Some(open_as(&disk, false).unwrap().0);
         let mut script = Script { disk, store, snapshot: None, begun: None, output: String::new() };
         let answer = |command: &&str| {
             script.command(command);

@@ -8,6 +8,7 @@
 //! - `salvage`: reading and repairing damaged files.
 //! - `space`: free pages are used again, and the file shrinks.
 //! - `packing`: sparse leaves become few, and the estimate of that is right.
+//! - `compression`: the sizes of images, their moves, the page map, and the change of version.
 //! - `threads`: readers and checkpoints beside the writer.
 //! - `format`: the dumps in `docs/format.md`.
 //! - `golden`: readable scripts of splits, merges, free pages and recovery.
@@ -15,6 +16,7 @@
 //! Power loss is simulated. The simulated disk loses more than any real one.
 
 mod basics;
+mod compression;
 mod crash;
 mod damage;
 mod failure;
@@ -57,13 +59,31 @@ fn disk_with_seed(seed: u64) -> SimDisk {
 }
 
 fn open(disk: &SimDisk) -> Result<(Store, Opened), StorageError> {
-    Store::open(disk, path(), PageCache::new(TINY_CACHE_BYTES))
+    open_as(disk, true)
+}
+
+/// Opens a store. Unless it `compresses`, a file of version 1 stays one.
+fn open_as(disk: &SimDisk, compresses: bool) -> Result<(Store, Opened), StorageError> {
+    let cache = PageCache::new(TINY_CACHE_BYTES);
+    if compresses {
+        Store::open(disk, path(), cache)
+    } else {
+        Store::open_with(disk, path(), &cache, false)
+    }
+}
+
+/// Bytes that cannot be compressed.
+fn noise(seed: u32, length: usize) -> Vec<u8> {
+    let next = |state: &u64| Some(state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1));
+    let states = std::iter::successors(Some(u64::from(seed) + 2), next);
+    states.skip(2).map(|state| (state >> 56) as u8).take(length).collect()
 }
 
 /// Opens a store whose owner writes ahead. Its cache is a little larger, so that the store does not
-/// write ahead itself.
+/// write ahead itself. The file keeps its version.
 fn open_with_owner_writing_ahead(disk: &SimDisk) -> Result<(Store, Opened), StorageError> {
-    let (mut store, opened) = Store::open(disk, path(), PageCache::new(5 * TINY_CACHE_BYTES))?;
+    let (mut store, opened) =
+        Store::open_with(disk, path(), &PageCache::new(5 * TINY_CACHE_BYTES), false)?;
     store.leave_surplus();
     Ok((store, opened))
 }
@@ -167,7 +187,9 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
         1 => 2_048..2_060_usize,
         1 => 8_000..30_000_usize,
     ];
-    (length, any::<u8>()).prop_map(|(length, byte)| vec![byte; length])
+    (length, any::<u8>()).prop_map(|(length, byte)| {
+        if byte < 100 { vec![byte; length] } else { noise(byte.into(), length) }
+    })
 }
 
 fn change() -> impl Strategy<Value = Change> {

@@ -25,6 +25,12 @@ enum Operation {
     Compact,
     /// Takes the next step of a walk that packs leaves.
     Pack,
+    /// Takes the next step of a walk that moves pages. `true` begins a rewriting after it.
+    Move(bool),
+    Cut,
+    Mirror,
+    /// Changes the file to version 2.
+    Compress,
 }
 
 fn operation() -> impl Strategy<Value = Operation> {
@@ -44,6 +50,10 @@ fn operation() -> impl Strategy<Value = Operation> {
         1 => Just(Operation::Close),
         1 => Just(Operation::Compact),
         6 => Just(Operation::Pack),
+        10 => any::<bool>().prop_map(Operation::Move),
+        2 => Just(Operation::Cut),
+        1 => Just(Operation::Mirror),
+        4 => Just(Operation::Compress),
     ]
 }
 
@@ -61,14 +71,18 @@ struct Run {
     /// The expected content of the last durable checkpoint.
     durable: Trees,
     packing: Compaction,
+    moving: Compaction,
     count: u64,
 }
 
 impl Run {
     fn new(owner_writes_ahead: bool) -> Run {
         let disk = disk();
-        let opened =
-            if owner_writes_ahead { open_with_owner_writing_ahead(&disk) } else { open(&disk) };
+        let opened = if owner_writes_ahead {
+            open_with_owner_writing_ahead(&disk)
+        } else {
+            open_as(&disk, false)
+        };
         let store = Some(opened.unwrap().0);
         Run {
             disk,
@@ -80,6 +94,7 @@ impl Run {
             ahead: None,
             durable: Trees::new(),
             packing: Store::begin_packing(16),
+            moving: Store::begin_packing(16),
             count: 0,
         }
     }
@@ -130,6 +145,15 @@ impl Run {
             Operation::Reopen => self.reopen(false),
             Operation::Close => self.reopen(true),
             Operation::Compact => self.compact(),
+            Operation::Move(rewrites) => {
+                if !store.move_some(&mut self.moving, 8).unwrap() {
+                    let rewriting = store.begin_rewriting().filter(|_| rewrites);
+                    self.moving = rewriting.unwrap_or_else(|| store.begin_compaction().unwrap());
+                }
+            }
+            Operation::Cut => while store.cut_some(4).unwrap() {},
+            Operation::Mirror => store.mirror().map_or((), |mirror| mirror.write().unwrap()),
+            Operation::Compress => store.compress().unwrap(),
             Operation::Pack => {
                 if !store.move_some(&mut self.packing, 8).unwrap() {
                     self.packing = Store::begin_packing(16);
@@ -216,7 +240,7 @@ impl Run {
         let opened = if self.owner_writes_ahead {
             open_with_owner_writing_ahead(&self.disk)
         } else {
-            open(&self.disk)
+            open_as(&self.disk, false)
         };
         let (store, opened) = opened.unwrap();
         assert!(opened.damage.is_empty());

@@ -11,7 +11,7 @@ fn long_key(n: u32, bytes: usize) -> Vec<u8> {
 }
 
 fn load(disk: &SimDisk, numbers: impl Iterator<Item = u32>, key_bytes: usize) -> Store {
-    let (mut store, _) = Store::open(disk, path(), PageCache::new(1 << 20)).unwrap();
+    let (mut store, _) = Store::open_with(disk, path(), &PageCache::new(1 << 20), false).unwrap();
     for n in numbers {
         store.insert(b"t", &long_key(n, key_bytes), &[n as u8; 300]).unwrap();
     }
@@ -121,9 +121,13 @@ fn a_damaged_leaf_ends_a_walk_and_the_store_goes_on() {
     let file = disk.open(path(), OpenMode::Write).unwrap();
     file.write_at(b"damage", 20 * PAGE_BYTES as u64 + 100).unwrap();
 
-    let (mut store, _) = open(&disk).unwrap();
-    for mut walk in [Store::begin_packing(4), store.begin_compaction().unwrap()] {
-        let error = store.move_some(&mut walk, usize::MAX).unwrap_err();
+    let (mut store, _) = open_as(&disk, false).unwrap();
+    for walk in [Some(Store::begin_packing(4)), store.begin_compaction().ok(), None] {
+        let mut walk = walk.unwrap_or_else(|| {
+            store.compress().unwrap();
+            store.begin_rewriting().unwrap()
+        });
+        let error = (0..100).find_map(|_| store.move_some(&mut walk, 8).err()).unwrap();
         assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
         store.insert(b"t", b"z", b"still works").unwrap();
         store.checkpoint(b"").unwrap();

@@ -8,9 +8,7 @@ use crate::storage::page::PAGE_BYTES;
 fn fill(store: &mut Store, count: u32, seed: u32) {
     for n in 0..count {
         let key = (n.wrapping_mul(0x9e37_79b9) % count).to_be_bytes();
-        store
-            .insert(b"t", &key, &vec![seed as u8; 100 + (n as usize + seed as usize) % 300])
-            .unwrap();
+        store.insert(b"t", &key, &noise(n + seed, 100 + (n + seed) as usize % 300)).unwrap();
     }
 }
 
@@ -174,149 +172,157 @@ fn deleting_everything_frees_all_pages() {
 
 #[test]
 fn compaction_cuts_the_file_and_keeps_its_content() {
-    let disk = disk();
-    let (mut store, _) = open(&disk).unwrap();
-    fill(&mut store, 2_000, 0);
-    for n in 0..20_u32 {
-        store.insert(b"long", &n.to_be_bytes(), &vec![n as u8; 20_000]).unwrap();
-    }
-    store.checkpoint(b"").unwrap();
-
-    for n in 0..1_900_u32 {
-        store.remove(b"t", &n.to_be_bytes()).unwrap();
-    }
-    for n in 0..15_u32 {
-        store.remove(b"long", &n.to_be_bytes()).unwrap();
-    }
-
-    let expected = contents(&store.snapshot());
-    let compacted = store.compact(b"compact").unwrap();
-    check(&store);
-    assert!(compacted.pages_after * 4 < compacted.pages_before, "{compacted:?}");
-
-    let used = store.check().unwrap().used_pages;
-    assert!(compacted.pages_after <= used + 12, "{compacted:?}, {used} used");
-    let file = disk.open(path(), crate::env::OpenMode::Read).unwrap();
-    assert_eq!(file.len().unwrap(), compacted.pages_after * PAGE_BYTES as u64);
-    assert_eq!(contents(&store.snapshot()), expected);
-
-    drop(store);
-    assert!(Store::check_file(&disk, path()).unwrap().is_sound());
-    let (store, opened) = open(&disk).unwrap();
-    assert!(opened.damage.is_empty());
-    assert_eq!(contents(&store.snapshot()), expected);
-}
-
-/// Power loss at every operation of a compaction.
-#[test]
-fn compaction_survives_power_loss_at_every_operation() {
-    let mut n = 1;
-    loop {
-        let disk = disk_with_seed(n);
-        let (mut store, _) = open(&disk).unwrap();
-        fill(&mut store, 150, 0);
-        store.insert(b"long", b"k", &vec![3; 30_000]).unwrap();
-        store.checkpoint(b"").unwrap();
-        for key in 0..140_u32 {
-            store.remove(b"t", &key.to_be_bytes()).unwrap();
-        }
-        store.checkpoint(b"").unwrap();
-
-        let expected = contents(&store.snapshot());
-        disk.fail_at(n, crate::env::Fault::PowerLoss);
-
-        let compacted = store.compact(b"");
-        drop(store);
-
-        disk.clear_faults();
-        disk.power_on();
-        let (store, _) = open(&disk).unwrap();
-        assert_eq!(contents(&store.snapshot()), expected, "power loss at {n}");
-        check(&store);
-
-        if compacted.is_ok() {
-            break;
-        }
-        n += 1;
-    }
-    assert!(n > 20, "a compaction has more than {n} operations");
-}
-
-/// An owner that changes the store between the steps of a compaction finds all its entries, and the
-/// file is short in the end.
-#[test]
-fn a_compaction_works_beside_changes() {
-    for step in [1, 7, 50] {
+    for compresses in [false, true] {
         let disk = disk();
-        let (mut store, _) = open(&disk).unwrap();
-        fill(&mut store, 1_500, 0);
+        let (mut store, _) = open_as(&disk, compresses).unwrap();
+        fill(&mut store, 2_000, 0);
         for n in 0..20_u32 {
-            store.insert(b"long", &n.to_be_bytes(), &vec![n as u8; 20_000]).unwrap();
+            store.insert(b"long", &n.to_be_bytes(), &noise(n, 20_000)).unwrap();
         }
-        for n in 100..1_500_u32 {
+        store.checkpoint(b"").unwrap();
+
+        for n in 0..1_900_u32 {
             store.remove(b"t", &n.to_be_bytes()).unwrap();
         }
         for n in 0..15_u32 {
             store.remove(b"long", &n.to_be_bytes()).unwrap();
         }
 
-        store.checkpoint(b"").unwrap();
-        store.checkpoint(b"").unwrap();
-        let pages = store.stats().pages;
-        let mut expected = contents(&store.snapshot());
-
-        let mut number = 0_u32;
-        let mut work = |store: &mut Store| {
-            number += 1;
-            let key = (number.wrapping_mul(37) % 100).to_be_bytes().to_vec();
-            let tree: &[u8] = if number.is_multiple_of(5) { b"long" } else { b"t" };
-            let change = match number % 3 {
-                0 => Change::Remove(key),
-                _ => Change::Insert(key, vec![1; 10 * (number as usize % 300)]),
-            };
-            change.apply(store, &mut expected, tree);
-            if number.is_multiple_of(11) {
-                store.checkpoint(b"").unwrap();
-                check(store);
-            }
-        };
-
-        let mut walk = store.begin_compaction().unwrap();
-        while store.move_some(&mut walk, step).unwrap() {
-            work(&mut store);
-        }
-        for _ in 0..3 {
-            store.checkpoint(b"").unwrap();
-        }
-
-        while store.cut_some(step).unwrap() {
-            work(&mut store);
-        }
-        store.checkpoint(b"").unwrap();
+        let expected = contents(&store.snapshot());
+        let compacted = store.compact(b"compact").unwrap();
         check(&store);
-        assert!(store.stats().pages * 2 < pages, "{pages} pages before, {:?}", store.stats());
+        assert!(compacted.pages_after * 4 < compacted.pages_before, "{compacted:?}");
+
+        let used = store.check().unwrap().used_pages;
+        assert!(compacted.pages_after <= used + 12, "{compacted:?}, {used} used");
+        let file = disk.open(path(), crate::env::OpenMode::Read).unwrap();
+        assert_eq!(file.len().unwrap().div_ceil(PAGE_BYTES as u64), compacted.pages_after);
         assert_eq!(contents(&store.snapshot()), expected);
 
         drop(store);
-        let (store, opened) = open(&disk).unwrap();
+        assert!(Store::check_file(&disk, path()).unwrap().is_sound());
+        let (store, opened) = open_as(&disk, compresses).unwrap();
         assert!(opened.damage.is_empty());
         assert_eq!(contents(&store.snapshot()), expected);
+    }
+}
+
+/// Power loss at every operation of a compaction.
+#[test]
+fn compaction_survives_power_loss_at_every_operation() {
+    for compresses in [false, true] {
+        let mut n = 1;
+        loop {
+            let disk = disk_with_seed(n);
+            let (mut store, _) = open_as(&disk, compresses).unwrap();
+            fill(&mut store, 150, 0);
+            store.insert(b"long", b"k", &vec![3; 30_000]).unwrap();
+            store.checkpoint(b"").unwrap();
+            for key in 0..140_u32 {
+                store.remove(b"t", &key.to_be_bytes()).unwrap();
+            }
+            store.checkpoint(b"").unwrap();
+
+            let expected = contents(&store.snapshot());
+            disk.fail_at(n, crate::env::Fault::PowerLoss);
+
+            let compacted = store.compact(b"");
+            drop(store);
+
+            disk.clear_faults();
+            disk.power_on();
+            let (store, _) = open_as(&disk, compresses).unwrap();
+            assert_eq!(contents(&store.snapshot()), expected, "power loss at {n}");
+            check(&store);
+
+            if compacted.is_ok() {
+                break;
+            }
+            n += 1;
+        }
+        assert!(n > 20, "a compaction has more than {n} operations");
+    }
+}
+
+/// An owner that changes the store between the steps of a compaction finds all its entries, and the
+/// file is short in the end.
+#[test]
+fn a_compaction_works_beside_changes() {
+    for compresses in [false, true] {
+        for step in [1, 7, 50] {
+            let disk = disk();
+            let (mut store, _) = open_as(&disk, compresses).unwrap();
+            fill(&mut store, 1_500, 0);
+            for n in 0..20_u32 {
+                store.insert(b"long", &n.to_be_bytes(), &noise(n, 20_000)).unwrap();
+            }
+            for n in 100..1_500_u32 {
+                store.remove(b"t", &n.to_be_bytes()).unwrap();
+            }
+            for n in 0..15_u32 {
+                store.remove(b"long", &n.to_be_bytes()).unwrap();
+            }
+
+            store.checkpoint(b"").unwrap();
+            store.checkpoint(b"").unwrap();
+            let pages = store.space_use().all;
+            let mut expected = contents(&store.snapshot());
+
+            let mut number = 0_u32;
+            let mut work = |store: &mut Store| {
+                number += 1;
+                let key = (number.wrapping_mul(37) % 100).to_be_bytes().to_vec();
+                let tree: &[u8] = if number.is_multiple_of(5) { b"long" } else { b"t" };
+                let change = match number % 3 {
+                    0 => Change::Remove(key),
+                    _ => Change::Insert(key, vec![1; 10 * (number as usize % 300)]),
+                };
+                change.apply(store, &mut expected, tree);
+                if number.is_multiple_of(11) {
+                    store.checkpoint(b"").unwrap();
+                    check(store);
+                }
+            };
+
+            let mut walk = store.begin_compaction().unwrap();
+            while store.move_some(&mut walk, step).unwrap() {
+                work(&mut store);
+            }
+            for _ in 0..super::super::CHECKPOINTS_BEFORE_CUT {
+                store.checkpoint(b"").unwrap();
+            }
+
+            while store.cut_some(step).unwrap() {
+                work(&mut store);
+            }
+            store.checkpoint(b"").unwrap();
+            check(&store);
+            assert!(store.space_use().all * 2 < pages, "{pages} pages before, {:?}", store.stats());
+            assert_eq!(contents(&store.snapshot()), expected);
+
+            drop(store);
+            let (store, opened) = open_as(&disk, compresses).unwrap();
+            assert!(opened.damage.is_empty());
+            assert_eq!(contents(&store.snapshot()), expected);
+        }
     }
 }
 
 /// A cut is finished without the owner's lock, so another one can begin before that.
 #[test]
 fn a_late_cut_keeps_the_pages_that_were_written_since() {
-    let disk = disk();
-    let (mut store, _) = open(&disk).unwrap();
-    fill(&mut store, 500, 0);
-    store.remove_tree(b"t").unwrap();
-    let late = store.begin_cut(1_000).unwrap();
+    for compresses in [false, true] {
+        let disk = disk();
+        let (mut store, _) = open_as(&disk, compresses).unwrap();
+        fill(&mut store, 500, 0);
+        store.remove_tree(b"t").unwrap();
+        let late = store.begin_cut(1_000).unwrap();
 
-    fill(&mut store, 500, 1);
-    store.checkpoint(b"").unwrap();
-    store.cut_some(1_000).unwrap();
-    late.finish().unwrap();
-    drop(store);
-    assert!(Store::check_file(&disk, path()).unwrap().is_sound());
+        fill(&mut store, 500, 1);
+        store.checkpoint(b"").unwrap();
+        store.cut_some(1_000).unwrap();
+        late.finish().unwrap();
+        drop(store);
+        assert!(Store::check_file(&disk, path()).unwrap().is_sound());
+    }
 }
