@@ -52,7 +52,7 @@ impl DirectoryContents {
             {
                 let content = self.0.entry(database).or_default();
                 content.has_more = true;
-                if let Ok(document) = EncodedDocument::from_bytes(value) {
+                if let Ok(document) = EncodedDocument::from_stored(value) {
                     content.take_fields(&document);
                 }
             }

@@ -368,7 +368,7 @@ fn write_shard(
     for entry in trees_of(shard).iter(&documents_tree(database)) {
         let (id, value) = entry.map_err(Error::from)?;
         // A shard with such a document is among the damages.
-        let Ok(document) = EncodedDocument::from_bytes(value) else { continue };
+        let Ok(document) = EncodedDocument::from_stored(value) else { continue };
         match held_back.get_mut(&id[..]) {
             Some(held) => held.before = Some(found(document)),
             None => put(found(document))?,

@@ -54,6 +54,7 @@ pub use admin::constraints::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex}
 pub use admin::databases::{CreateDatabase, DatabaseSummary};
 pub use admin::indexes::{CreateIndex, IndexInfo};
 pub use admin::lock::{Lock, LockGuard};
+pub use admin::node_disk::NodeDisk;
 pub use admin::problem::Problem;
 pub use admin::status::ClusterStatus;
 pub use backup::restore::{Restore, RestoreSummary};

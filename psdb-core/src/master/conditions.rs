@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 
 use super::Core;
 use crate::env::Instant;
@@ -77,11 +77,18 @@ impl Core {
     /// Checks this master for a client that waits for `timeout`.
     pub(super) async fn check(&self, home: &LogHome, timeout: Duration) -> NodeCheck {
         let time = NodeCheck::time_within(timeout);
-        let (storage, replica) = join(home.check_storage(time), self.group.check(time)).await;
+        let measured = self.env.timeout(time, self.directory.data_bytes());
+        let (storage, replica, measured) =
+            join3(home.check_storage(time), self.group.check(time), measured).await;
         let full = self.group.is_disk_full().then(disk_full);
         let problems = storage.into_iter().chain(full).chain(self.repairs.findings());
         let problems = problems.map(String::from).collect();
-        NodeCheck { name: self.options.name.clone(), replicas: vec![replica], problems }
+        NodeCheck {
+            name: self.options.name.clone(),
+            replicas: vec![replica],
+            problems,
+            disk_bytes: measured.ok(),
+        }
     }
 
     /// The problems of all nodes, sorted by node.

@@ -18,6 +18,8 @@ pub struct NodeCheck {
     pub(crate) replicas: Vec<ReplicaCheck>,
     /// Its problems, each in one sentence.
     pub(crate) problems: Vec<String>,
+    /// The size of its page files and its log; `None` if its disk is too slow to say that.
+    pub(crate) disk_bytes: Option<u64>,
 }
 
 /// Whether a replica could stand in for another one now.
@@ -30,6 +32,9 @@ pub(crate) struct ReplicaCheck {
     pub(crate) has_caught_up: bool,
     /// The nodes of other voters that do not answer it.
     pub(crate) unreachable: Vec<Address>,
+    /// The size of its stored pages, without compression and with it.
+    pub(crate) page_bytes: u64,
+    pub(crate) compressed_bytes: u64,
 }
 
 impl ReplicaCheck {

@@ -207,7 +207,7 @@ impl Database {
         id: &DocumentId,
     ) -> std::result::Result<Option<EncodedDocument>, StateError> {
         let found = trees.get(&self.documents_tree, id.as_str().as_bytes())?;
-        let document = found.map(EncodedDocument::from_bytes).transpose();
+        let document = found.map(EncodedDocument::from_stored).transpose();
         document.map_err(|error| StateError::Decode {
             what: "a stored document",
             reason: format!("document '{id}': {error}"),
@@ -220,13 +220,15 @@ impl Database {
         trees: &mut Store,
         Effect { id, before, after }: &Effect,
         changes: &mut [EntryChanges],
+        level: u32,
     ) -> std::result::Result<(), StateError> {
         let key = id.as_str().as_bytes();
         if let Some(before) = before {
             self.totals.subtract(before.bytes());
         }
         if let Some(after) = after {
-            trees.insert(&self.documents_tree, key, after.bytes())?;
+            let packed = Feature::Compression.exists_at(level).then(|| after.packed()).flatten();
+            trees.insert(&self.documents_tree, key, packed.as_deref().unwrap_or(after.bytes()))?;
             self.totals.add(after.bytes());
         } else {
             trees.remove(&self.documents_tree, key)?;
@@ -321,7 +323,8 @@ impl Database {
         let mut documents = Vec::new();
         for entry in trees.iter(&self.documents_tree) {
             let (key, value) = entry.map_err(|error| error.to_string())?;
-            let document = EncodedDocument::from_bytes(value).map_err(|error| error.to_string())?;
+            let document =
+                EncodedDocument::from_stored(value).map_err(|error| error.to_string())?;
             let id = document.metadata().map_err(|error| format!("{key:?}: {error}"))?.id;
             if id.as_str().as_bytes() != &key[..] {
                 return Err(format!("document {id} is stored as {key:?}"));

@@ -5,8 +5,8 @@
 
 use std::ops::ControlFlow;
 
-use crate::codec::ObjectRef;
-use crate::codec::document::root_of;
+use crate::codec::document::{is_packed, root_of};
+use crate::codec::{EncodedDocument, ObjectRef};
 use crate::storage::store::{Leaf, LeafValue};
 use crate::storage::{Snapshot, StorageError};
 
@@ -40,18 +40,27 @@ pub(super) fn visit_documents<E: From<StorageError>>(
             Vec::with_capacity(leaf_batch.iter().map(|leaf| leaf.values().len()).sum());
         for leaf in &leaf_batch {
             for value in leaf.values() {
-                match value {
-                    LeafValue::Here(document) => documents.push(root_of(document)),
+                if let LeafValue::Here(document) = value
+                    && !is_packed(document)
+                {
+                    documents.push(root_of(document));
+                    continue;
+                }
+
+                // This document needs a copy and may be large. So it is read only if `look`
+                // continues after the documents before it.
+                if look(&documents)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                documents.clear();
+                let document = match value {
+                    LeafValue::Here(packed) => EncodedDocument::from_verified_packed(packed),
                     LeafValue::Elsewhere(chain) => {
-                        // This document is not in the leaf and may be large. So it is read only if
-                        // `look` continues after the documents before it.
-                        if look(&documents)?.is_break()
-                            || look(&[root_of(&leaves.read(chain)?)])?.is_break()
-                        {
-                            return Ok(ControlFlow::Break(()));
-                        }
-                        documents.clear();
+                        EncodedDocument::from_verified_stored(leaves.read(chain)?)
                     }
+                };
+                if look(&[document.root()])?.is_break() {
+                    return Ok(ControlFlow::Break(()));
                 }
             }
         }

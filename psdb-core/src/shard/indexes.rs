@@ -179,7 +179,7 @@ impl Database {
         let mut changes = self.new_index_changes();
         let mut documents = known.iter(&self.documents_tree);
         while let Some(value) = documents.next_value()? {
-            let document = EncodedDocument::from_bytes(value)
+            let document = EncodedDocument::from_stored(value)
                 .map_err(|error| not_a_document(&error.to_string()))?;
             let id = document.metadata().map_err(|error| not_a_document(&error.to_string()))?.id;
             for (index, changes) in self.indexes.iter_mut().zip(&mut changes) {

@@ -37,7 +37,7 @@ pub struct ShardInspector {
 impl ShardInspector {
     /// Checks a document, and takes its index entries into account.
     fn document(&mut self, tree: &[u8], key: &[u8], value: &Bytes) -> Result<(), StateError> {
-        let document = EncodedDocument::from_bytes(value.clone());
+        let document = EncodedDocument::from_stored(value.clone());
         let document = document.map_err(|error| damaged(error.to_string()))?;
         let metadata = document.metadata().map_err(|error| damaged(error.to_string()))?;
         if metadata.id.as_str().as_bytes() != key {

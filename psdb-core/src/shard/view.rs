@@ -200,7 +200,7 @@ impl DatabaseView {
     /// [`Error::Storage`] or [`Error::Corrupt`] when a page cannot be read.
     pub fn get(&self, id: &DocumentId) -> Result<Option<EncodedDocument>> {
         let found = self.documents_tree()?.get(id.as_str().as_bytes())?;
-        Ok(found.map(EncodedDocument::from_verified))
+        Ok(found.map(EncodedDocument::from_verified_stored))
     }
 
     /// How many documents it has, and how many bytes their encoded forms have in total.
@@ -282,7 +282,7 @@ impl Iterator for DocumentsOf {
 
     fn next(&mut self) -> Option<Self::Item> {
         let value = self.0.next_value().transpose()?;
-        Some(value.map(EncodedDocument::from_verified).map_err(Error::from))
+        Some(value.map(EncodedDocument::from_verified_stored).map_err(Error::from))
     }
 }
 
@@ -436,14 +436,14 @@ impl Source for DatabaseView {
 
     fn document(&self, id: &str) -> Result<Option<EncodedDocument>> {
         let tree = self.documents_tree()?;
-        Ok(tree.get_shared(id.as_bytes())?.map(EncodedDocument::from_verified))
+        Ok(tree.get_shared(id.as_bytes())?.map(EncodedDocument::from_verified_stored))
     }
 
     fn documents_at_hand(&self, ids: &[&str]) -> Vec<Option<EncodedDocument>> {
         let Ok(tree) = self.documents_tree() else { return Vec::new() };
         let keys: Vec<&[u8]> = ids.iter().map(|id| id.as_bytes()).collect();
         let found = tree.get_cached(&keys).into_iter();
-        found.map(|found| found.map(EncodedDocument::from_verified)).collect()
+        found.map(|found| found.map(EncodedDocument::from_verified_stored)).collect()
     }
 
     fn indexes(&self) -> Arc<[SourceIndex]> {

@@ -159,7 +159,7 @@ impl Database {
         }
 
         for effect in effects.iter().filter(|effect| effect.before != effect.after) {
-            self.store(context.trees, effect, changes)?;
+            self.store(context.trees, effect, changes, context.level)?;
             if let (Some(deleted), None) = (&effect.before, &effect.after)
                 && Feature::Commits.exists_at(context.level)
             {

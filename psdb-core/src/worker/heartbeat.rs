@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use super::Core;
 use super::expiry::ExpiryTasks;
 use super::replicas::{Replicas, report_failure};
@@ -293,9 +295,11 @@ impl Core {
 
     /// Checks this worker for a client that waits for `timeout`.
     pub(super) async fn check(&self, timeout: Duration) -> NodeCheck {
-        let (storage, replicas) = self.replicas.check(NodeCheck::time_within(timeout)).await;
+        let time = NodeCheck::time_within(timeout);
+        let measured = self.env.timeout(time, self.directory.data_bytes());
+        let ((storage, replicas), measured) = join(self.replicas.check(time), measured).await;
         let problems = storage.map(String::from).into_iter().chain(self.problems()).collect();
-        NodeCheck { name: self.options.name.clone(), replicas, problems }
+        NodeCheck { name: self.options.name.clone(), replicas, problems, disk_bytes: measured.ok() }
     }
 
     /// What this worker tells the masters about itself.

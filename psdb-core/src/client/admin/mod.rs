@@ -10,6 +10,7 @@ mod expiry_note;
 mod index_note;
 pub(super) mod indexes;
 pub(super) mod lock;
+pub(super) mod node_disk;
 pub(super) mod own_databases;
 pub(super) mod problem;
 mod redefine;

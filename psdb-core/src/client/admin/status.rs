@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, join4, try_join3, try_join4};
 
+use super::node_disk::NodeDisk;
 use super::problem::Problem;
 use crate::client::Client;
 use crate::codec::frame;
@@ -53,6 +54,8 @@ pub struct ClusterStatus {
     /// The cluster works, but a port is open, a certificate expires soon, or a constraint is not
     /// ready.
     pub warnings: Vec<Problem>,
+    /// The disk space of each node that answers, by name. Nodes of release 0.1.2 do not report it.
+    pub disks: Vec<NodeDisk>,
 }
 
 impl ClusterStatus {
@@ -64,7 +67,14 @@ impl ClusterStatus {
         shards: Vec<ShardInfo>,
         problems: Vec<Problem>,
     ) -> ClusterStatus {
-        ClusterStatus { masters, workers, shards, problems, warnings: Vec::new() }
+        ClusterStatus {
+            masters,
+            workers,
+            shards,
+            problems,
+            warnings: Vec::new(),
+            disks: Vec::new(),
+        }
     }
 
     /// Whether there is no problem: every node answers and can write, every group has a leader,
@@ -298,7 +308,8 @@ impl Client {
             let has_one_replica = shards.first().is_some_and(|shard| shard.replicas.len() == 1)
                 && problems.iter().all(|problem| problem.kind() != ProblemKind::TooFewReplicas);
             warnings.extend((has_one_replica && workers.len() >= 3).then_some(Problem::OneReplica));
-            Ok(ClusterStatus { masters, workers, shards, problems, warnings })
+            let disks = NodeDisk::of(nodes.iter().filter_map(|node| node.check.as_ref()));
+            Ok(ClusterStatus { masters, workers, shards, problems, warnings, disks })
         })
     }
 

@@ -72,7 +72,16 @@ impl Parts {
                 async { !self.applier.look_for_deletion().await && self.reach(goal).await };
             let reached = self.options.env.timeout(time / 2, reached).await;
             let has_caught_up = reached.unwrap_or(false) || is_planted(PlantedBug::LagInEntries);
-            ReplicaCheck { group, has_vote, has_caught_up, unreachable }
+            let stored = self.applier.last_checkpoint().map(|(_, trees)| trees.page_bytes());
+            let (page_bytes, compressed_bytes) = stored.unwrap_or_default();
+            ReplicaCheck {
+                group,
+                has_vote,
+                has_caught_up,
+                unreachable,
+                page_bytes,
+                compressed_bytes,
+            }
         })
     }
 

@@ -122,8 +122,9 @@ pub(crate) async fn write_file(
     let temporary = Temporary { disk: place.env.disk().clone(), path };
     let dir = place.dir.clone();
     let work = move || {
+        let (_, stored_bytes) = trees.page_bytes();
         // A page file that is not at least half used is compacted.
-        if !fits_above_floor(&*temporary.disk, &dir, trees.file_bytes() / 2) {
+        if !fits_above_floor(&*temporary.disk, &dir, stored_bytes / 2) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let body =

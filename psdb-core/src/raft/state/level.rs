@@ -31,7 +31,8 @@
 //!   and indexes whose results may change are built again.
 //! - Level 5: the masters keep the content of a write with its idempotency key, and delete a
 //!   database by its id; a receipt can belong to a database; a lower retention drops single records
-//!   of a feed; the log has the jumps of the clock; requests have envelopes.
+//!   of a feed; the log has the jumps of the clock; requests have envelopes; pages are compressed,
+//!   and arrays of floats packed.
 //!
 //! Invariant: the level of a group never falls.
 //!

@@ -104,6 +104,14 @@ impl RaftState {
         })
     }
 
+    /// Reads only the level of the group.
+    pub(crate) fn level_in(trees: &Snapshot) -> Result<u32, StateError> {
+        let Some(bytes) = trees.get(STATE_TREE, STATE_KEY)? else { return Ok(0) };
+        let (_, level, _) =
+            StoredState::decode(&bytes).map_err(|error| damaged(error.to_string()))?;
+        Ok(level)
+    }
+
     /// Writes into the trees what has changed since the last call.
     pub(crate) fn flush(&mut self, trees: &mut Store) -> Result<(), StateError> {
         let (horizon, changed) = self.sessions.take_changed();

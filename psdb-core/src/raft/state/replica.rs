@@ -35,7 +35,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::raft::engine::snapshot_file::SnapshotFile;
 use crate::raft::engine::{Answers, Batch, Entry, LogId, SnapshotMeta, snapshot_file};
 use crate::storage::{Checkpoint, Draft, PAGE_BYTES, PageCache, Snapshot, StorageError, Store};
-use crate::types::{GroupId, LogIndex, Term, Timestamp};
+use crate::types::{Feature, GroupId, LogIndex, Term, Timestamp};
 
 /// How many pages of dropped trees are freed with each round of entries, and before each
 /// checkpoint.
@@ -72,9 +72,15 @@ impl ReplicaPlace {
     }
 
     /// Makes an empty page file without its final name. `ending` tells the purposes of such files
-    /// apart.
+    /// apart. It is compressed from the beginning if the group's present file is.
     pub(crate) fn draft(&self, ending: &str) -> Result<(Store, Draft), StorageError> {
-        Store::draft(self.env.disk(), &self.part(ending), &self.path(), self.cache.clone())
+        let disk = self.env.disk();
+        let (mut trees, draft) =
+            Store::draft(disk, &self.part(ending), &self.path(), self.cache.clone())?;
+        if Store::is_file_compressed(&**disk, &self.path()) {
+            trees.compress().inspect_err(|_| draft.abandon())?;
+        }
+        Ok((trees, draft))
     }
 
     /// Returns the path of an incomplete file of the group. The next start removes it.
@@ -204,6 +210,9 @@ impl ReplicaState {
         checkpoint: &Snapshot,
     ) -> Result<ReplicaState, StateError> {
         let (mut trees, draft) = place.draft(ending)?;
+        if checkpoint.is_compressed() {
+            trees.compress()?;
+        }
         for tree in checkpoint.trees() {
             for entry in checkpoint.iter(tree) {
                 let (key, value) = entry?;
@@ -382,8 +391,14 @@ impl ReplicaState {
         done
     }
 
+    /// Until its group has the level, a page file stays readable for the release before.
+    fn compress_if_permitted(&mut self) -> Result<(), StorageError> {
+        if Feature::Compression.exists_at(self.level()) { self.trees.compress() } else { Ok(()) }
+    }
+
     fn apply_entry(&mut self, entry: Entry, limits: SessionLimits) -> Result<Answers, StateError> {
         self.raft_state.applied = Some(entry.log_id);
+        self.compress_if_permitted()?;
         match entry.payload {
             EntryPayload::Blank => Ok(Answers::default()),
             EntryPayload::Membership(membership) => {
@@ -508,6 +523,7 @@ impl ReplicaState {
 
     /// Begins a checkpoint, unless the disk has no space for it.
     fn freeze_now(&mut self) -> Result<Option<FrozenState>, StateError> {
+        self.compress_if_permitted()?;
         self.trees.free_dropped(FREED_PER_ROUND)?;
         self.machine.flush(&mut self.trees)?;
         self.raft_state.flush(&mut self.trees)?;

@@ -2,10 +2,14 @@
 //! far behind gets them.
 //!
 //! ```text
+//! Compressed                          if the level of the group lets its pages be compressed
 //! Tree { name, entries }              one for each tree, in the order of their names
 //!   Entries [(key, value)]            one or more, in the order of the keys
 //! End { trees }
 //! ```
+//! After `Compressed`, each record of entries is packed into `Images`. So the stream is about as
+//! long as the page file, and its length tells the receiver how much room it needs.
+//!
 //! The trees come from a storage snapshot, so writes continue meanwhile. Neither side needs memory
 //! for more than one frame: [`CHUNK_BYTES`], or one larger entry. The receiver fills a new page
 //! file. Its pages are full, because the keys arrive in order.
@@ -26,10 +30,12 @@ use std::io::{Read, Write};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::raft_state::RaftState;
 use super::state_machine::StateError;
+use crate::codec::frame;
 use crate::codec::frames::{self, ReadError};
-use crate::storage::{Snapshot, Store};
-use crate::types::{PlantedBug, is_planted};
+use crate::storage::{Snapshot, Store, compress_as_pages, expand_pages};
+use crate::types::{Feature, PlantedBug, is_planted};
 
 /// How many bytes of entries one frame has at most, unless one entry is larger.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -40,10 +46,19 @@ enum Record {
     Tree { name: Bytes, entries: u64 },
     Entries(Vec<(Bytes, Bytes)>),
     End { trees: u64 },
+    Compressed,
+    Images(Vec<Bytes>),
 }
 
 /// Writes all trees that have entries.
 pub(crate) fn save(trees: &Snapshot, sink: &mut dyn Write) -> Result<(), StateError> {
+    // The tree with the level comes too late for the receiver.
+    let is_compressed = Feature::Compression.exists_at(RaftState::level_in(trees)?);
+    if is_compressed {
+        write(sink, &Record::Compressed)?;
+    }
+    let pack = |record: Record| if is_compressed { compress(&record) } else { record };
+
     let mut count = 0;
     for name in trees.trees().filter(|name| trees.entries(name) > 0) {
         count += 1;
@@ -58,13 +73,13 @@ pub(crate) fn save(trees: &Snapshot, sink: &mut dyn Write) -> Result<(), StateEr
         for entry in trees.iter(name).take(entries as usize) {
             let (key, value) = entry?;
             if !chunk.is_empty() && size + key.len() + value.len() > CHUNK_BYTES {
-                write(sink, &Record::Entries(std::mem::take(&mut chunk)))?;
+                write(sink, &pack(Record::Entries(std::mem::take(&mut chunk))))?;
                 size = 0;
             }
             size += key.len() + value.len();
             chunk.push((key, value));
         }
-        write(sink, &Record::Entries(chunk))?;
+        write(sink, &pack(Record::Entries(chunk)))?;
     }
     write(sink, &Record::End { trees: count })
 }
@@ -90,8 +105,9 @@ pub(crate) fn load(
                 last = Some(name);
                 count += 1;
             }
+            Record::Compressed => store.compress()?,
             Record::End { trees } if trees == count => return Ok(()),
-            Record::End { .. } | Record::Entries(_) => {
+            Record::End { .. } | Record::Entries(_) | Record::Images(_) => {
                 return Err(damaged("a tree is missing"));
             }
         }
@@ -126,15 +142,24 @@ fn load_tree(
     Ok(())
 }
 
+fn compress(record: &Record) -> Record {
+    let mut bytes = Vec::new();
+    frame::append_bare(record, &mut bytes);
+    Record::Images(compress_as_pages(bytes))
+}
+
 fn write(sink: &mut dyn Write, record: &Record) -> Result<(), StateError> {
     frames::write(sink, record).map_err(|source| StateError::Snapshot { action: "write", source })
 }
 
 fn read(source: &mut dyn Read) -> Result<Record, StateError> {
-    frames::read(source).map_err(|error| match error {
+    let record = frames::read(source).map_err(|error| match error {
         ReadError::Io(source) => StateError::Snapshot { action: "read", source },
         damage => damaged(damage.to_string()),
-    })
+    })?;
+    let Record::Images(images) = record else { return Ok(record) };
+    let bytes = expand_pages(&images).map_err(damaged)?;
+    Ok(frame::read_bare(&bytes).ok_or_else(|| damaged("compressed entries do not decode"))?.0)
 }
 
 fn damaged(reason: impl Into<String>) -> StateError {

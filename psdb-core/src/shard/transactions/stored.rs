@@ -119,7 +119,7 @@ impl Transactions {
 /// An intent with the documents that it replaces. They are locked, so they are as they were.
 fn with_documents(trees: &Snapshot, stored: StoredIntent) -> Result<Intent, StateError> {
     let document = |bytes: Option<Bytes>| {
-        let document = bytes.map(EncodedDocument::from_bytes).transpose();
+        let document = bytes.map(EncodedDocument::from_stored).transpose();
         document.map_err(|error| damaged(error.to_string()))
     };
     let mut effects = Vec::new();

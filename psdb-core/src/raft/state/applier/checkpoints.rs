@@ -121,10 +121,10 @@ impl Shared {
         drop(former);
 
         // The log before it may go, and the page file takes less new space.
-        let (purgeable, checkpointed, unallocated_bytes) = self.change(|replica| {
-            (replica.purgeable_up_to(), replica.checkpointed(), replica.unallocated_bytes())
+        let (purgeable, checkpointed) = self.change(|replica| {
+            replica.trees().release_room();
+            (replica.purgeable_up_to(), replica.checkpointed())
         });
-        self.file_room.claim(unallocated_bytes);
         self.numbers.set_checkpointed(checkpointed?);
         if is_deleted { Ok(()) } else { self.allow_purge(purgeable?) }
     }

@@ -127,8 +127,8 @@ struct ReplicaNumbers {
     /// A [`CompactionNeed`].
     compaction_need: AtomicU8,
     unwritten_pages: AtomicUsize,
-    /// The fields of a [`PageUse`].
-    page_use: [AtomicU64; 4],
+    page_use: SharedUse,
+    space_use: SharedUse,
     pages_read: AtomicU64,
     level: AtomicU32,
     has_deadlines: AtomicBool,
@@ -136,15 +136,31 @@ struct ReplicaNumbers {
     changes_without_reads: AtomicU32,
 }
 
+/// The fields of a [`PageUse`].
+#[derive(Default)]
+struct SharedUse([AtomicU64; 4]);
+
+impl SharedUse {
+    fn set(&self, PageUse { all, available, retired, held }: PageUse) {
+        for (number, pages) in self.0.iter().zip([all, available, retired, held]) {
+            number.store(pages, Ordering::Relaxed);
+        }
+    }
+
+    fn get(&self) -> PageUse {
+        let [all, available, retired, held] =
+            self.0.each_ref().map(|pages| pages.load(Ordering::Relaxed));
+        PageUse { all, available, retired, held }
+    }
+}
+
 impl ReplicaNumbers {
     /// Copies the numbers of a replica that the caller has locked.
     fn update(&self, replica: &mut ReplicaState) {
         self.compaction_need.store(replica.compaction_need() as u8, Ordering::Relaxed);
         self.unwritten_pages.store(replica.trees().unwritten_pages(), Ordering::Relaxed);
-        let PageUse { all, available, retired, held } = replica.trees().page_use();
-        for (number, pages) in self.page_use.iter().zip([all, available, retired, held]) {
-            number.store(pages, Ordering::Relaxed);
-        }
+        self.page_use.set(replica.trees().page_use());
+        self.space_use.set(replica.trees().space_use());
         self.level.store(replica.level(), Ordering::Relaxed);
         self.has_deadlines.store(replica.machine().has_deadlines(), Ordering::Relaxed);
 
@@ -369,9 +385,12 @@ impl Applier {
 
     /// Counts the pages of the page file, without a lock.
     pub(crate) fn page_use(&self) -> PageUse {
-        let numbers = self.0.numbers.page_use.each_ref();
-        let [all, available, retired, held] = numbers.map(|pages| pages.load(Ordering::Relaxed));
-        PageUse { all, available, retired, held }
+        self.0.numbers.page_use.get()
+    }
+
+    /// As [`Applier::page_use`] for the space in the file; see [`Store::space_use`].
+    pub(crate) fn space_use(&self) -> PageUse {
+        self.0.numbers.space_use.get()
     }
 
     /// Returns whether changed pages stay in memory, because the disk has no space for them.

@@ -9,20 +9,27 @@
 use std::time::Duration;
 
 use super::{
-    AGAIN, ONE_SIXTEENTH, PACKED_ONE_IN, Pace, ROOMY_PAGES, SPARSE_ONE_IN, STEP_PAGES, Threshold,
-    UNSAVED_PAGES, is_hoarded, pace, take_step,
+    AGAIN, ONE_SIXTEENTH, PACKED_ONE_IN, Pace, SPARSE_ONE_IN, STEP_PAGES, Threshold, UNSAVED_PAGES,
+    is_hoarded, pace, take_step,
 };
 use crate::raft::engine::snapshot_file::walk_file;
 use crate::raft::state::replica::ReplicaPlace;
-use crate::storage::store::Compaction;
+use crate::storage::store::{CHECKPOINTS_BEFORE_CUT, Compaction};
 use crate::storage::{DiskRoom, StorageError, Store, read_note, write_note};
 
 /// How long a close continues its walks.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Up to this many pages (256 MiB) are quick to free or to move.
 const QUICK_PAGES: u64 = 32_768;
+/// A close waits for a compaction only if that frees more pages than this: 1 MiB.
+const MIN_GAINED_PAGES: u64 = 128;
 /// An estimate of sparse leaves costs about as much as writing this many pages.
 const ESTIMATE_PAGES: u64 = 128;
+/// For each walk after the packing, whether it joins fragments. The others move pages down.
+const REWRITING_ROUNDS: [bool; 4] = [false, false, true, false];
+
+/// A walk, and the round that follows it.
+type SavedWalk = (Compaction, usize);
 
 /// Frees dropped trees, and moves the pages for which the disk has no space to free places. Needs
 /// no checkpoint.
@@ -67,10 +74,10 @@ impl Closing<'_> {
 
         // This finds out which of the free pages readers still use.
         self.trees.take_back();
-        let pages = self.trees.page_use();
+        let pages = self.trees.space_use();
         let saved = self.take_saved_walk();
         let one_in = if pages.all - pages.free() > QUICK_PAGES { 8 } else { ONE_SIXTEENTH };
-        let threshold = Threshold { one_in, pages: ROOMY_PAGES };
+        let threshold = Threshold { one_in, pages: MIN_GAINED_PAGES };
         let is_due = saved.is_some() || self.is_worth(threshold, 0);
         let packable = if is_due || self.may_estimate() { self.packable_pages() } else { 0 };
         if !self.is_worth(if saved.is_some() { AGAIN } else { threshold }, packable) {
@@ -78,18 +85,24 @@ impl Closing<'_> {
         }
 
         let packing = || AGAIN.is_met(packable, pages.all - pages.free());
-        let first = saved.or_else(|| packing().then(|| Store::begin_packing(PACKED_ONE_IN)));
-        if let Some(walk) = first
-            && !self.finish(walk)?
+        let first = saved.or_else(|| packing().then(|| (Store::begin_packing(PACKED_ONE_IN), 0)));
+        let first_round = first.as_ref().map_or(0, |(_, next_round)| *next_round);
+        if let Some((walk, next_round)) = first
+            && !self.finish(walk, next_round)?
         {
             return Ok(());
         }
-        for _ in 0..2 {
+        for (round, rewrites) in REWRITING_ROUNDS.into_iter().enumerate().skip(first_round) {
             if !self.is_worth(AGAIN, 0) || !self.checkpoints(2)? {
                 break;
             }
-            let walk = self.trees.begin_compaction()?;
-            if !self.finish(walk)? {
+            let walk = if rewrites {
+                self.trees.begin_rewriting()
+            } else {
+                Some(self.trees.begin_compaction()?)
+            };
+            let Some(walk) = walk else { break };
+            if !self.finish(walk, round + 1)? {
                 break;
             }
         }
@@ -97,7 +110,7 @@ impl Closing<'_> {
     }
 
     fn is_worth(&self, threshold: Threshold, packable: u64) -> bool {
-        let pages = self.trees.page_use();
+        let pages = self.trees.space_use();
         let free = pages.available + pages.retired + packable;
         threshold.is_met(free, pages.all) || is_hoarded(free, self.room)
     }
@@ -105,7 +118,7 @@ impl Closing<'_> {
     /// Decides at random whether to estimate. The chance grows with the pages that were written.
     fn may_estimate(&self) -> bool {
         let stats = self.trees.stats();
-        stats.pages > ROOMY_PAGES
+        stats.pages > MIN_GAINED_PAGES
             && self.place.env.random_below(ESTIMATE_PAGES) < stats.pages_written
     }
 
@@ -115,7 +128,7 @@ impl Closing<'_> {
     }
 
     /// Continues a walk, and cuts the file after it. Returns whether another walk may follow.
-    fn finish(&mut self, mut walk: Compaction) -> Result<bool, StorageError> {
+    fn finish(&mut self, mut walk: Compaction, next_round: usize) -> Result<bool, StorageError> {
         loop {
             let pace = pace(&walk, self.room, self.trees.page_use());
             if pace == Pace::Stop || walk.is_packing() && self.trees.has_long_reader() {
@@ -131,13 +144,13 @@ impl Closing<'_> {
             }
             if !(self.has_time)() {
                 if self.checkpoints(2)? {
-                    self.save(&walk);
+                    self.save(&(walk, next_round));
                 }
                 return Ok(false);
             }
         }
 
-        if !self.checkpoints(3)? {
+        if !self.checkpoints(CHECKPOINTS_BEFORE_CUT)? {
             return Ok(false);
         }
         while self.trees.cut_some(QUICK_PAGES as usize)? {}
@@ -156,7 +169,7 @@ impl Closing<'_> {
         Ok(true)
     }
 
-    fn take_saved_walk(&self) -> Option<Compaction> {
+    fn take_saved_walk(&self) -> Option<SavedWalk> {
         let ReplicaPlace { env, dir, group, .. } = self.place;
         let name = walk_file(*group);
         let saved = read_note(env, dir, &name).transpose()?;
@@ -164,7 +177,7 @@ impl Closing<'_> {
         saved.ok()
     }
 
-    fn save(&self, walk: &Compaction) {
+    fn save(&self, walk: &SavedWalk) {
         let ReplicaPlace { env, dir, group, .. } = self.place;
         if let Err(error) = write_note(env, dir, &walk_file(*group), walk) {
             tracing::debug!(%error, "could not save a compaction; the next one begins again");
@@ -193,7 +206,9 @@ mod tests {
         // Eight entries fill a leaf, so 3,000 of them need 375.
         let mut trees = open();
         for n in 0..9_000_u32 {
-            trees.insert(b"t", &n.to_be_bytes(), &[7; 1_000]).unwrap();
+            let noise: Vec<u8> =
+                (0..125).flat_map(|_| place.env.random_u64().to_le_bytes()).collect();
+            trees.insert(b"t", &n.to_be_bytes(), &noise).unwrap();
         }
         for n in (0..9_000_u32).filter(|n| n % 3 > 0) {
             trees.remove(b"t", &n.to_be_bytes()).unwrap();
@@ -203,12 +218,12 @@ mod tests {
         let mut closes = 0;
         while closes == 0 || disk.exists(&place.dir.join(walk_file(place.group))) {
             closes += 1;
-            assert!(closes < 100, "there is no progress");
+            assert!(closes < 200, "there is no progress");
             Closing { trees: &mut trees, place, room, has_time: &mut || false }.compact().unwrap();
             drop(trees);
             trees = open();
         }
-        let pages = trees.stats().pages;
+        let pages = trees.space_use().all;
         assert!(closes > 30 && pages < 420, "{pages} pages after {closes} closes");
         assert!(trees.check().unwrap().is_sound() && trees.entries(b"t") == 3_000);
     }

@@ -35,7 +35,7 @@ use super::integrity::Grade;
 use super::state_machine::StateError;
 use crate::env::Instant;
 use crate::raft::engine::Raft;
-use crate::storage::store::{Compaction, Cut, PageUse};
+use crate::storage::store::{CHECKPOINTS_BEFORE_CUT, Compaction, Cut, PageUse};
 use crate::storage::{DiskRoom, Snapshot, StorageError, Store};
 use crate::types::LogIndex;
 
@@ -43,15 +43,15 @@ use crate::types::LogIndex;
 pub(crate) const ONE_HALF: u64 = 2;
 /// While the disk is nearly full, one free page in 16 is enough.
 pub(crate) const ONE_SIXTEENTH: u64 = 16;
-/// A caller may have to wait for a compaction only if it frees more pages than this: 4 MiB.
+/// A busy replica is compacted only if that frees more pages than this: 4 MiB.
 const ROOMY_PAGES: u64 = 512;
 /// About how many free pages a file needs for its checkpoints.
 const WORKING_PAGES: u64 = 32;
 
-const IDLE: Threshold = Threshold { one_in: 8, pages: 2 * WORKING_PAGES };
-const ASKED: Threshold = Threshold { one_in: 64, pages: WORKING_PAGES / 2 };
+const IDLE: Threshold = Threshold { one_in: 8, pages: WORKING_PAGES };
+const ASKED: Threshold = Threshold { one_in: 64, pages: WORKING_PAGES / 4 };
 /// For one more walk of a compaction that has begun.
-const AGAIN: Threshold = Threshold { one_in: 32, pages: WORKING_PAGES };
+const AGAIN: Threshold = Threshold { one_in: 32, pages: WORKING_PAGES / 2 };
 
 /// Leaves are sparse if packing frees one in three. Inserts in random order leave them fuller.
 const SPARSE_ONE_IN: usize = 3;
@@ -64,6 +64,8 @@ const ASKED_ONE_IN: usize = 16;
 const STEP_PAGES: usize = 32;
 /// How many pages (32 MiB) a walk may replace before checkpoints free their old places.
 const UNSAVED_PAGES: u64 = 4_096;
+/// After this many moved images a checkpoint syncs them, since the log has to wait for that sync.
+const UNSYNCED_PAGES: u64 = 1_024;
 
 /// How long the compactor waits after a compaction, or after it found that readers still use
 /// deleted pages. Also how often it checks a file to which nothing is written.
@@ -127,7 +129,7 @@ impl Compactor {
         let applier = &self.applier;
         let env = &applier.place().env;
         let is_due = || {
-            let pages = applier.page_use();
+            let pages = applier.space_use();
             applier.needs_compaction()
                 || is_hoarded(pages.free(), applier.room())
                 || applier.waits_for_room() && pages.available > 0
@@ -139,9 +141,9 @@ impl Compactor {
 
             let turn = self.turn.lock().await;
             let began = env.instant();
-            let before = (applier.applied(), applier.page_use().all);
+            let before = (applier.applied(), applier.space_use().all);
             let one_in = if applier.is_disk_full() { ONE_SIXTEENTH } else { ONE_HALF };
-            if let Err(error) = self.shrink(Threshold { one_in, pages: ROOMY_PAGES }).await {
+            if let Err(error) = self.compact_busy(Threshold { one_in, pages: ROOMY_PAGES }).await {
                 applier.note_error(&error);
             }
             drop(turn);
@@ -156,12 +158,32 @@ impl Compactor {
             let pause = ended.elapsed_since(began).clamp(URGENT_INTERVAL, CHECK_INTERVAL);
             env.sleep(pause).await;
             while env.instant().elapsed_since(ended) < CHECK_INTERVAL {
-                let has_changed = applier.applied() > before.0 || applier.page_use().all < before.1;
+                let has_changed =
+                    applier.applied() > before.0 || applier.space_use().all < before.1;
                 if has_changed && applier.is_disk_full() {
                     break;
                 }
                 env.sleep(pause).await;
             }
+        }
+    }
+
+    /// Shrinks the file. Its fragments are joined only if too much stays free otherwise.
+    async fn compact_busy(&self, threshold: Threshold) -> Result<(), StateError> {
+        self.shrink(threshold).await?;
+        let PageUse { all, available, .. } = self.applier.space_use();
+        if threshold.is_met(available, all) || is_hoarded(available, self.applier.room()) {
+            self.rewrite().await?;
+            self.shrink(threshold).await?;
+        }
+        Ok(())
+    }
+
+    /// Compresses the pages of an older release, and joins fragments of free space.
+    async fn rewrite(&self) -> Ended {
+        match self.applier.move_pages(|trees| Ok(trees.begin_rewriting())).await?.flatten() {
+            Some(walk) => self.finish(walk).await,
+            None => Ok(None),
         }
     }
 
@@ -176,7 +198,7 @@ impl Compactor {
         let mut last = self.turn.lock().await;
         let applier = &self.applier;
         let env = &applier.place().env;
-        if applier.page_use().all <= IDLE.pages || applier.integrity().grade() != Grade::Whole {
+        if applier.space_use().all <= IDLE.pages || applier.integrity().grade() != Grade::Whole {
             return Ok(());
         }
 
@@ -191,7 +213,7 @@ impl Compactor {
         let estimate = |trees: Snapshot| Ok(trees.packable_pages(SPARSE_ONE_IN).unwrap_or(0));
         let packable = applier.move_pages_then(|trees| Ok(trees.snapshot()), estimate);
         let packable = packable.await?.unwrap_or(0);
-        let pages = applier.page_use();
+        let pages = applier.space_use();
         let mut rests_until = env.instant();
         if IDLE.is_met(pages.free() + packable, pages.all) {
             let packs = AGAIN.is_met(packable, pages.all - pages.free());
@@ -199,7 +221,7 @@ impl Compactor {
                 // A hindrance can end without a new entry.
                 return Ok(());
             }
-            if applier.page_use().all >= pages.all {
+            if applier.space_use().all >= pages.all {
                 rests_until = env.instant() + FUTILE_INTERVAL;
             }
         }
@@ -215,9 +237,12 @@ impl Compactor {
             hindrance = self.finish(Store::begin_packing(one_in)).await?;
         }
 
-        // Some copies of branches may find no free place before the new end. A second round moves
-        // them.
-        for threshold in [first, AGAIN] {
+        // The first round fills most fragments, so that few have to be joined. Some pages may find
+        // no free place before the new end, and the last round moves them.
+        for (rewrites, threshold) in [(false, first), (true, first), (false, AGAIN)] {
+            if rewrites && hindrance.is_none() {
+                hindrance = self.rewrite().await?;
+            }
             if hindrance != Some(Hindrance::Reader) {
                 self.shrink(threshold).await?;
                 hindrance = self.await_readers().await?.or(hindrance);
@@ -262,7 +287,7 @@ impl Compactor {
     async fn shrink(&self, threshold: Threshold) -> Result<(), StateError> {
         let applier = &self.applier;
         self.free_dropped().await?;
-        let (room, pages) = (applier.room(), applier.page_use());
+        let (room, pages) = (applier.room(), applier.space_use());
         let is_worth = threshold.is_met(pages.free(), pages.all) || is_hoarded(pages.free(), room);
         if !is_worth && !applier.waits_for_room() {
             return Ok(());
@@ -273,7 +298,7 @@ impl Compactor {
         let waits_for_room = applier.waits_for_room();
         let begin = move |trees: &mut Store| {
             let walk = trees.begin_compaction()?;
-            let PageUse { all, available, retired, .. } = trees.page_use();
+            let PageUse { all, available, retired, .. } = trees.space_use();
             let is_needed = is_hoarded(available + retired, room) || waits_for_room;
             Ok((walk, threshold.is_met(available, all) || is_needed && available > 0))
         };
@@ -281,7 +306,7 @@ impl Compactor {
         self.finish(walk).await?;
 
         // After more checkpoints the end of the file is free, and can be cut off.
-        applier.checkpoint_again(3).await?;
+        applier.checkpoint_again(CHECKPOINTS_BEFORE_CUT).await?;
         let cut = || applier.move_pages_then(|trees| trees.begin_cut(STEP_PAGES), Cut::finish);
         while cut().await? == Some(true) {}
         applier.checkpoint_again(1).await
@@ -300,9 +325,16 @@ impl Compactor {
                 }
                 Pace::Stop => return Ok(Some(Hindrance::FullDisk)),
             }
-            let step = move |trees: &mut Store| Ok((take_step(trees, &mut walk)?, walk));
-            let Some((true, rest)) = applier.move_pages(step).await? else { return Ok(None) };
+            let step = move |trees: &mut Store| {
+                Ok((take_step(trees, &mut walk)?, walk, trees.changed_pages()))
+            };
+            let Some((true, rest, changed)) = applier.move_pages(step).await? else {
+                return Ok(None);
+            };
             walk = rest;
+            if walk.is_relocating() && changed >= UNSYNCED_PAGES {
+                applier.checkpoint_again(1).await?;
+            }
         }
     }
 }
@@ -317,10 +349,10 @@ enum Pace {
     Stop,
 }
 
-/// Limits by how much packing lets a file grow. Other walks use only free places.
+/// Limits by how much a walk lets a file grow.
 fn pace(walk: &Compaction, room: DiskRoom, pages: PageUse) -> Pace {
     let step = STEP_PAGES as u64;
-    if !walk.is_packing() || pages.available >= step {
+    if !walk.grows() || pages.available >= step {
         return Pace::Step;
     }
 
