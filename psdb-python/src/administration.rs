@@ -56,6 +56,15 @@ impl Administration {
                 })
             });
 
+            let disks = status.disks.iter().map(|it| {
+                json!({
+                    "name": it.name,
+                    "bytes": it.bytes,
+                    "page_bytes": it.page_bytes,
+                    "compressed_bytes": it.compressed_bytes,
+                })
+            });
+
             let said = |it: &Problem| {
                 let kind = it.kind().as_str();
                 json!({"kind": kind, "problem": it.to_string(), "advice": it.advice()})
@@ -67,6 +76,7 @@ impl Administration {
                 "masters": masters.collect::<Vec<_>>(),
                 "workers": workers.collect::<Vec<_>>(),
                 "shards": shards.collect::<Vec<_>>(),
+                "disks": disks.collect::<Vec<_>>(),
             }))
         })
     }

@@ -1,6 +1,7 @@
 """Proves that a test can kill nodes, and that real servers work with TLS and users."""
 
 import asyncio
+import random
 
 import psdb
 import pytest
@@ -29,11 +30,13 @@ def test_a_cluster_survives_one_node_and_says_when_it_has_lost_two(psdb_cluster)
 def test_compact_returns_the_space_of_deleted_documents(tmp_path):
     with psdb.open(tmp_path / "data") as client:
         notes = client.create("notes")
-        notes.insert_many({"n": n, "text": "x" * 1000} for n in range(2000))
+        notes.insert_many({"n": n, "text": random.randbytes(500).hex()} for n in range(2000))
         notes.delete_many(lambda d: d["n"] % 10 > 0)
         [worker] = client.compact()
         assert 200_000 < worker["bytes_after"] < worker["bytes_before"] / 2
         assert (worker["note"], notes.count()) == (None, 200)
+        [disk] = client.status()["disks"]
+        assert 200_000 < disk["compressed_bytes"] < min(disk["page_bytes"], disk["bytes"])
 
 
 def test_status_and_changes_of_the_cluster():

@@ -7,7 +7,7 @@ import { h } from "./dom.js";
 import { counted, size } from "./format.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { DevNode, Shard, Status, Worker } from "./messages.js" */
+/** @import { DevNode, NodeDisk, Shard, Status, Worker } from "./messages.js" */
 
 /** With more shards, a card has no gaps for those of other workers. */
 const MAX_PLACES = 64;
@@ -18,7 +18,7 @@ const MAX_PLACES = 64;
  * @param {(fault: object) => void} cause
  */
 export function clusterMap(status, devNodes, cause) {
-  const { masters = [], workers = [], shards = [] } = status ?? {};
+  const { masters = [], workers = [], shards = [], disks = [] } = status ?? {};
 
   /**
    * @param {{ name: string }[]} known
@@ -36,6 +36,7 @@ export function clusterMap(status, devNodes, cause) {
    */
   function card(name, state, ...content) {
     const node = devNodes.find((it) => it.name === name);
+    const disk = disks.find((it) => it.name === name);
     const fault = node && faultOf(node, devNodes.length);
     return h(
       "section",
@@ -44,7 +45,7 @@ export function clusterMap(status, devNodes, cause) {
         "aria-label": name,
       },
       h("header", {}, h("h3", "clip", name), fault ? badge(fault, "bad fault") : state),
-      h("div", "node-body", ...content),
+      h("div", "node-body", ...content, disk && h("small", {}, diskText(disk))),
       node &&
         h(
           "div",
@@ -100,6 +101,12 @@ export function clusterMap(status, devNodes, cause) {
     h("div", "row spread", h("h2", {}, "Workers and their shards"), h("div", "legend", legend)),
     h("div", "nodes", workerCards),
   ];
+}
+
+/** @param {NodeDisk} disk */
+function diskText({ bytes, page_bytes, compressed_bytes }) {
+  const ratio = compressed_bytes > 0 && `compression ${(page_bytes / compressed_bytes).toFixed(1)}`;
+  return [`${size(bytes)} on disk`, ratio].filter(Boolean).join(" · ");
 }
 
 /**

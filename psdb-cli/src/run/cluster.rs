@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use psdb::client::{ClusterStatus, DatabaseSummary, Problem};
+use psdb::client::{ClusterStatus, DatabaseSummary, NodeDisk, Problem};
 use psdb::cluster::NodeState;
 use psdb::protocol::{MasterInfo, ProblemKind, ShardInfo, WorkerInfo, WorkerStatus};
 use psdb::{Address, Client};
@@ -334,6 +334,7 @@ impl Summary {
             }
             Err(error) => lines.push(format!("databases  not counted: {error}")),
         }
+        lines.extend(disk_line(&self.cluster.disks));
         lines.push(format!("releases   {}", releases_text(&self.releases)));
 
         for (problem, is_warning) in self.findings() {
@@ -405,8 +406,35 @@ impl Summary {
         let findings = self.findings();
         let findings = findings.map(|(it, warning)| finding(it.kind(), &it.to_string(), warning));
         fields.push(("findings", Json::List(findings.collect())));
+        fields.push(("disks", Json::List(self.cluster.disks.iter().map(disk_object).collect())));
         fields
     }
+}
+
+/// The disk space of all nodes that have reported it.
+fn disk_line(disks: &[NodeDisk]) -> Option<String> {
+    let sum = |part: fn(&NodeDisk) -> u64| disks.iter().map(part).sum::<u64>();
+    let nodes = match disks {
+        [] => return None,
+        [only] => only.name.clone(),
+        _ => format!("{} nodes", disks.len()),
+    };
+    let ratio = match sum(|disk| disk.compressed_bytes) {
+        0 => String::new(),
+        stored => {
+            format!(", compression {:.1}", sum(|disk| disk.page_bytes) as f64 / stored as f64)
+        }
+    };
+    Some(format!("disk       {} on {nodes}{ratio}", bytes(sum(|disk| disk.bytes))))
+}
+
+fn disk_object(disk: &NodeDisk) -> Json {
+    Json::Object(vec![
+        ("id", Json::text(&disk.name)),
+        ("bytes", disk.bytes.into()),
+        ("page_bytes", disk.page_bytes.into()),
+        ("compressed_bytes", disk.compressed_bytes.into()),
+    ])
 }
 
 /// The end of a line: `, WHAT COUNT`, or nothing if the count is 0, as it is most of the time.

@@ -172,6 +172,15 @@ class ShardInfo(TypedDict):
     bytes: int
 
 
+class NodeDisk(TypedDict):
+    """The disk space of a node. The compression ratio is `page_bytes / compressed_bytes`."""
+
+    name: str
+    bytes: int
+    page_bytes: int
+    compressed_bytes: int
+
+
 class Status(TypedDict):
     """The state of a cluster."""
 
@@ -181,6 +190,7 @@ class Status(TypedDict):
     masters: list[MasterInfo]
     workers: list[WorkerInfo]
     shards: list[ShardInfo]
+    disks: list[NodeDisk]
 
 
 class CompactedWorker(TypedDict):

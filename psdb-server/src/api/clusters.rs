@@ -39,6 +39,12 @@ impl ClusterService for Api {
         };
         let problems = status.problems.iter().map(|problem| finding(problem, false));
         let warnings = status.warnings.iter().map(|problem| finding(problem, true));
+        let disks = status.disks.iter().map(|disk| v1::NodeDisk {
+            name: disk.name.clone(),
+            bytes: disk.bytes,
+            page_bytes: disk.page_bytes,
+            compressed_bytes: disk.compressed_bytes,
+        });
         Ok(Response::new(v1::GetStatusResponse {
             masters: encode_masters(&status.masters, &releases),
             workers: encode_workers(&status.workers, &releases),
@@ -48,6 +54,7 @@ impl ClusterService for Api {
             problems: status.problems.iter().map(ToString::to_string).collect(),
             warnings: status.warnings.iter().map(ToString::to_string).collect(),
             findings: problems.chain(warnings).collect(),
+            disks: disks.collect(),
         }))
     }
 

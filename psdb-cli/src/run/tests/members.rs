@@ -360,6 +360,7 @@ workers    1, alive 0
 shards     1, with a leader 0
 databases  0
 documents  0, 0 B
+DISK
 releases   RELEASE on node-1; unknown on worker-1
 problem    worker 'worker-1' is suspect
            start it; if its machine is lost, start a worker with a new name and remove this one
@@ -373,6 +374,9 @@ problem    node 'worker-2': its clock is off
            set the clock of that machine, preferably with NTP
 ";
     let release = env!("CARGO_PKG_VERSION");
+    let disk =
+        simple.out.lines().find(|line| line.starts_with("disk ") && line.contains("iB on node-1"));
+    let expected = expected.replace("DISK", disk.expect("the master reports its disk"));
     assert_eq!((simple.out, simple.exit), (expected.replace("RELEASE", release), 0));
     let masters = stage.run_as("simple", "masters").await.out;
     assert!(
@@ -387,6 +391,7 @@ problem    node 'worker-2': its clock is off
         r#"{"kind":"wrong_clock","text":"node 'worker-2': its clock is off","advice":"set the "#,
         r#"{"ok":true,"command":"workers","workers":[{"id":"worker-1","address":"worker-1","status":"suspect","draining":false,"zone":null,"shards":4,"leaders":2,"documents":7,"bytes":2048,"release":null}]}"#,
         r#"{"ok":true,"command":"status","status":{"healthy":false,"masters":{"total":1,"leader":"node-1","alive":1},"workers":{"total":1,"alive":0,"draining":0},"shards":{"total":1,"led":0,"moving":0,"behind":0,"leaderless":[0]},"problems":["worker 'worker-1' is suspect","#,
+        r#""disks":[{"id":"node-1","bytes":"#,
         r#""releases":[{"id":"node-1","release":"RELEASE"},{"id":"worker-1","release":null}]"#,
     ] {
         assert!(json.contains(&part.replace("RELEASE", release)), "{part}: {json}");
