@@ -42,13 +42,13 @@ fn largest(path: &str) -> PathBuf {
 fn damage(path: &str) -> (PathBuf, usize) {
     let file = largest(path);
     let whole = fs::read(&file).expect("readable");
-    for page in 2..whole.len() / PAGE_BYTES {
+    for sector in (2 * PAGE_BYTES..whole.len()).step_by(512) {
         let mut bytes = whole.clone();
-        bytes[page * PAGE_BYTES + 6_000] ^= 0x40;
+        bytes[sector + 4] ^= 0x40;
         fs::write(&file, &bytes).expect("writable");
         let ran = run(&["-d", "notes", "export", "--offline", path], "");
         if ran.code == 65 && ran.out.lines().count() > DOCUMENTS / 2 {
-            return (file, page * PAGE_BYTES);
+            return (file, sector);
         }
     }
     panic!("no page of {} matters", file.display());

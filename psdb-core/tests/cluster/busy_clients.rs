@@ -10,12 +10,13 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::codec::frame;
+use psdb_core::env::{Disk as _, OpenMode};
 use psdb_core::protocol::ShardRequest;
 use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Database, DocumentId, Error, Outcome};
 use serde_json::json;
 
-use crate::outcomes::{fill_disk, one_and_one};
+use crate::outcomes::one_and_one;
 use crate::{heal_and_check, three_and_three};
 
 const CALLS: usize = 60;
@@ -123,7 +124,12 @@ async fn a_full_disk_refuses_inserts_but_not_the_deletions_between_them() {
     let cluster = one_and_one(3).await;
     let (notes, _) = &watched_notes(&cluster, false).await;
     join_all((0..CALLS).map(|number| insert(notes, number))).await;
-    fill_disk(&cluster).await;
+    // Another file leaves 3 MiB of a reserve of 4.
+    let disk = cluster.fail_disk("worker-1").await.expect("a simulated disk");
+    disk.set_capacity(Some(64 << 20));
+    let other = disk.open("/other".as_ref(), OpenMode::Create).expect("creates");
+    other.set_len(61 << 20).expect("fits");
+    cluster.env().sleep(Duration::from_secs(1)).await;
 
     let both = |number| async move {
         tokio::join!(insert(notes, CALLS + number), notes.delete_one(&id(number)).into_future())

@@ -10,6 +10,7 @@ use psdb_core::env::{Disk, Env, OpenMode, SimDisk};
 use psdb_core::{Cluster, Database, Error, ShardId};
 use serde_json::json;
 
+use crate::support::noise::noise;
 use crate::{TIMEOUT, heal_and_check, restart_everything, three_and_three};
 
 const DIR: &str = "/d";
@@ -38,7 +39,7 @@ async fn open(disk: &SimDisk) -> Cluster {
 /// Creates a database with every `step`-th document.
 async fn load(cluster: &Cluster, step: usize) -> Database {
     let notes = cluster.client().create_database("notes").index("n").await.expect("creates");
-    let note = |n| json!({"_id": format!("{n:05}"), "n": n, "text": "x".repeat(1_000)});
+    let note = |n| json!({"_id": format!("{n:05}"), "n": n, "text": noise(1_000)});
     notes.insert_all((0..DOCUMENTS).step_by(step).map(note)).await.expect("inserts");
     notes
 }
@@ -125,7 +126,7 @@ async fn a_small_full_disk_takes_writes_again_after_scattered_deletions() {
     let cluster = open(&disk).await;
     let notes = load(&cluster, 1).await;
     cluster.client().compact().await.expect("compacts");
-    disk.set_capacity(Some(bytes_in(&disk, DIR) + 800_000));
+    disk.set_capacity(Some(bytes_in(&disk, DIR) / 16 * 17));
     cluster.env().sleep(Duration::from_secs(1)).await;
     let refused = notes.insert_one(&json!({})).await;
     assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");

@@ -11,6 +11,7 @@ use psdb_core::storage::{PageCache, Store};
 use psdb_core::{Cluster, Database, Document, Error, ShardId};
 use serde_json::json;
 
+use crate::support::images::images_with;
 use crate::{
     TIMEOUT, eventually, heal_and_check, leading_master, restart_everything, three_and_three,
 };
@@ -48,14 +49,14 @@ fn page_file(node: &str) -> PathBuf {
     Path::new("/psdb").join(node).join("groups").join(name)
 }
 
-/// Overwrites a text wherever it is in the page file of a node.
+/// Damages each page that has a text in the page file of a node.
 async fn damage(cluster: &Cluster, node: &str, text: &str) {
     let disk = cluster.fail_disk(node).await.expect("exists");
     let file = disk.open(&page_file(node), OpenMode::Write).expect("opens");
     let mut bytes = vec![0; file.len().expect("has a length") as usize];
     file.read_exact_at(&mut bytes, 0).expect("reads");
-    let places = bytes.windows(text.len()).enumerate().filter(|(_, it)| *it == text.as_bytes());
-    let written = places.map(|(at, _)| file.write_at(b"XXXX", at as u64).expect("writes"));
+    let places = images_with(&bytes, text).into_iter();
+    let written = places.map(|at| file.write_at(b"XXXX", at).expect("writes"));
     assert!(written.count() > 0, "{node} has no '{text}'");
     file.sync().expect("syncs");
 }

@@ -13,6 +13,7 @@ use psdb_core::{Cluster, Code, Error, Outcome};
 use serde_json::json;
 
 use crate::eventually;
+use crate::support::noise::noise;
 
 /// How large the worker's disk is.
 const CAPACITY: u64 = 64 << 20;
@@ -39,7 +40,7 @@ async fn a_nearly_full_disk_takes_deletions_only() {
 
     limit_disk(&cluster, "worker-1", CAPACITY).await;
 
-    let body = json!({"text": "x".repeat(20_000)});
+    let body = json!({"text": noise(20_000)});
     let mut ids = Vec::new();
     let refusal = loop {
         match notes.insert_one(&body).await {
@@ -86,7 +87,7 @@ async fn room_is_kept_for_pages_that_are_not_written_yet() {
     let notes = cluster.client().create_database("notes").await.expect("creates");
     let disk = limit_disk(&cluster, "worker-1", CAPACITY / 4).await;
 
-    let body = json!({"text": "x".repeat(20_000)});
+    let body = json!({"text": noise(20_000)});
     let mut ids = Vec::new();
     while let Ok(written) = notes.insert_one(&body).await {
         ids.push(written.id);
@@ -183,7 +184,7 @@ async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
     let cluster = Cluster::open_in(env.clone(), "/d").await.expect("opens");
     let notes = cluster.client().create_database("notes").shards(1).await.expect("creates");
 
-    let text = "x".repeat(3_000);
+    let text = noise(3_000);
     for n in 0..300 {
         let document = json!({"_id": format!("{n:03}"), "text": text});
         notes.insert_one(&document).await.expect("inserts");

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::disk_full::limit_disk;
 use crate::eventually;
+use crate::support::noise::noise;
 
 /// The size of each disk. Its reserve is 1.5 MiB.
 const CAPACITY: u64 = 24 << 20;
@@ -162,7 +163,9 @@ impl Run {
 
     fn document(&self, n: u64) -> Value {
         let tags = [(); 2].map(|()| self.dice.random_below(1 << 30));
-        let text = "x".repeat(if n % 97 == 1 { 20_000 } else { 1_500 });
+        // Pages compress to any size from a half to the whole.
+        let length = if n % 97 == 1 { 20_000 } else { 1_500 };
+        let text = format!("{:length$}", noise(length - length * (n as usize / 7 % 5) / 8));
         let ends = self.ends.filter(|_| n.is_multiple_of(5)).map(|ends| ends.to_string());
         json!({"_id": id(n).as_str(), "n": n, "key": n, "tags": tags, "ends": ends, "text": text})
     }

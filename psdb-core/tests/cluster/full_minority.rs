@@ -13,6 +13,7 @@ use psdb_core::{Cluster, Code, Error, Outcome, ShardId};
 use serde_json::{Value, json};
 
 use crate::disk_full::limit_disk;
+use crate::support::noise::noise;
 use crate::{eventually, leading_master, three_and_three};
 
 const SHARD: ShardId = ShardId(0);
@@ -24,7 +25,7 @@ const NEARLY_FULL: u64 = 3 << 19;
 const ALMOST_NONE: u64 = 1 << 18;
 
 fn note() -> Value {
-    json!({"k": 1, "text": "x".repeat(20_000)})
+    json!({"k": 1, "text": noise(20_000)})
 }
 
 /// One shard on three workers that keep little log, and its database with the document `first`.

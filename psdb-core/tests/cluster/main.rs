@@ -12,6 +12,7 @@ mod busy_clients;
 mod claims;
 mod clocks;
 mod compaction;
+mod compression;
 mod computed_changes;
 mod conditions;
 mod counts;

@@ -110,7 +110,7 @@ async fn a_newer_page_file_is_refused_by_either_superblock() {
 
             let sentence = format!(
                 "/d/groups/g{group}.psdb was written by a newer PSDB \
-                 (page file format 2; this build reads up to 1): use that version"
+                 (page file format 3; this build reads up to 2): use that version"
             );
 
             check_refused(&env, &disk, &sentence).await;

@@ -16,6 +16,9 @@ use psdb_core::storage::{PageCache, Store};
 use psdb_core::{Cluster, Database, DocumentId, Error, GroupId};
 use serde_json::json;
 
+use crate::support::images::images_with;
+use crate::support::noise::noise;
+
 const DIR: &str = "/d";
 const PAGE_BYTES: u64 = 8_192;
 
@@ -33,7 +36,7 @@ async fn directory(seed: u64) -> (Env, SimDisk) {
         };
 
         for n in from..to {
-            let document = json!({"_id": format!("{n:04}"), "n": n % 10, "text": "x".repeat(300)});
+            let document = json!({"_id": format!("{n:04}"), "n": n % 10, "text": noise(300)});
             notes.insert_one(&document).await.expect("inserts");
         }
 
@@ -148,9 +151,9 @@ async fn no_temporary_file_is_left_when_the_disk_is_full() {
     let damage = |page: u64| {
         let file = disk.open(&path, OpenMode::Create).expect("opens");
         file.write_at(&bytes, 0).expect("writes");
-        overwrite(&disk, &path, page * PAGE_BYTES + 4_000);
+        overwrite(&disk, &path, page);
     };
-    let page = (2..bytes.len() as u64 / PAGE_BYTES).find(|page| {
+    let page = images_with(&bytes, "").into_iter().find(|page| {
         damage(*page);
         matches!(offline.repair::<Shard>(group), Ok(Mended::Anew(_)))
     });
@@ -191,27 +194,27 @@ async fn indexes_are_built_again_and_documents_are_never_invented() {
     let mut rebuilt = None;
     let mut unreadable = 0;
 
-    for page in 2..bytes.len() as u64 / PAGE_BYTES {
-        overwrite(&disk, &path, page * PAGE_BYTES + 4_000);
+    for page in images_with(&bytes, "") {
+        overwrite(&disk, &path, page);
 
         let is_sound = offline.check::<Shard>(group).expect("can be read").store.is_sound();
         match offline.repair::<Shard>(group).expect("can be read") {
             Mended::Anew(_) => {
                 let findings = offline.check::<Shard>(group).expect("can be read");
-                assert!(findings.store.is_sound() && findings.content.is_empty(), "page {page}");
-                assert_eq!(documents(&offline, group), 360, "page {page}");
+                assert!(findings.store.is_sound() && findings.content.is_empty(), "page at {page}");
+                assert_eq!(documents(&offline, group), 360, "page at {page}");
                 rebuilt = Some(read_file(&disk, &path));
             }
             Mended::Impossible(_) => {
                 let log = offline.log().expect("whole").1.remove(&group).unwrap_or_default();
                 let salvaged = offline.salvage::<Shard>(group, &log).expect("can be read");
-                assert!(!is_sound, "page {page}");
+                assert!(!is_sound, "page at {page}");
                 // Perhaps only sessions are lost. Either all documents are there, or no state.
 
                 if let Ok(view) = salvaged.state {
                     let id = view.databases().next().expect("the database is open");
                     let notes = view.database(id).expect("the database is open");
-                    assert_eq!(notes.documents(None).flatten().count(), 400, "page {page}");
+                    assert_eq!(notes.documents(None).flatten().count(), 400, "page at {page}");
                 } else {
                     unreadable += 1;
                 }

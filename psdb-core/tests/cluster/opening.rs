@@ -10,6 +10,8 @@ use psdb_core::raft::Offline;
 use psdb_core::{Cluster, Database};
 use serde_json::json;
 
+use crate::support::noise::noise;
+
 const DIR: &str = "/d";
 
 fn new_disk(seed: u64) -> (Env, SimDisk) {
@@ -27,7 +29,7 @@ async fn open(env: &Env) -> Cluster {
 /// Creates the database `notes`, with documents of about 1 KB.
 async fn fill(cluster: &Cluster, documents: u64) -> Database {
     let notes = cluster.client().create_database("notes").index("n").await.expect("creates");
-    let note = |n| json!({"_id": format!("{n:05}"), "n": n, "text": "x".repeat(900)});
+    let note = |n| json!({"_id": format!("{n:05}"), "n": n, "text": noise(900)});
     let inserted = notes.insert_many((0..documents).map(note)).await.expect("inserts");
     assert!(inserted.iter().all(Result::is_ok));
     notes

@@ -10,6 +10,7 @@ use psdb_core::{Client, Cluster, DocumentId, Error, Outcome};
 use serde_json::json;
 
 use crate::support::lost_replies::lossy_client;
+use crate::support::noise::noise;
 use crate::{TIMEOUT, eventually};
 
 /// One node of each kind, with an empty database.
@@ -25,13 +26,13 @@ fn named(retry: bool) -> NamedRequest {
 }
 
 /// Fills the disk of the worker until it accepts only deletions.
-pub(crate) async fn fill_disk(cluster: &Cluster) {
+async fn fill_disk(cluster: &Cluster) {
     let disk = cluster.fail_disk("worker-1").await.expect("a simulated disk");
     disk.set_capacity(Some(1 << 20));
     let notes = cluster.client().database("notes");
     let is_refused = || async {
         // With smaller documents this takes longer than a write may wait.
-        let note = json!({"text": "x".repeat(500)});
+        let note = json!({"text": noise(500)});
         matches!(notes.insert_one(&note).await, Err(Error::DiskFull { .. }))
     };
     eventually(cluster, "a full disk", is_refused).await;

@@ -11,7 +11,8 @@
 //! during its 21st commit on four shards, and `backup/` has the same constraints. Its `feed/` has
 //! a transaction in its checkpoint and one in its log, and `feed.token` is from before both.
 //! `level-5/` has a database that was killed after writes with idempotency keys, a cluster that
-//! has lost two workers, before and after its recovery, and a feed with a token of version 2.
+//! has lost two workers, before and after its recovery, and a feed with a token of version 2. Its
+//! `vectors/` has page files of version 2 and documents of version 3.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -50,6 +51,7 @@ use self::accounts::{check_constraints, check_feed};
 use self::archive::{read, unpack};
 use self::expected::{check_content, check_database, lines, names};
 use self::nodes::Nodes;
+use crate::compression::check_vectors;
 use crate::feed::{events, short};
 
 /// Checks that every page and entry is undamaged, and that the indexes match the documents.
@@ -98,6 +100,8 @@ async fn check_embedded(archive: &str) {
         extra.insert_json(r#"{"_id": "new"}"#).await.expect("inserts");
         client.delete_database(extra.name()).await.expect("deletes");
         client.compact().await.expect("compacts");
+        let disk = client.status().await.expect("answers").disks.remove(0);
+        assert!(disk.compressed_bytes < disk.page_bytes / 2, "{archive}: {disk:?}");
 
         cluster.close().await.expect("closes");
         check_files(&directory);
@@ -389,5 +393,21 @@ async fn a_recovery_of_level_5_continues() -> Result<(), Error> {
             check_files(&directory.join(node));
         }
     }
+    Ok(())
+}
+
+/// Its `notes` have one overflow page each, so the page map has two chunks.
+#[tokio::test]
+async fn compressed_pages_and_packed_floats_are_read() -> Result<(), Error> {
+    let place = unpack("level-5/vectors.tar.xz");
+    let directory = place.path().join("vectors");
+    check_files(&directory);
+    let cluster = Cluster::open(&directory).await?;
+    let notes = cluster.client().database("notes");
+    assert_eq!(notes.delete_many("lambda d: d['text'] == 'x' * 3000").await?.deleted, 1_500);
+    cluster.client().compact().await?;
+    check_vectors(&cluster.client().database("vectors")).await?;
+    cluster.close().await?;
+    check_files(&directory);
     Ok(())
 }

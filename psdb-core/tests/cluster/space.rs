@@ -9,6 +9,7 @@ use psdb_core::raft::RaftConfig;
 use psdb_core::{Cluster, DocumentId};
 use serde_json::json;
 
+use crate::support::noise::noise;
 use crate::{eventually, heal_and_check, restart_everything, three_and_three};
 
 /// The total length of a worker's page files.
@@ -58,7 +59,7 @@ async fn one_shard(seed: u64) -> Cluster {
 async fn a_deleted_database_and_deleted_documents_free_their_space() {
     let cluster = one_shard(81).await;
     let client = cluster.client();
-    let text = "x".repeat(20_000);
+    let text = noise(20_000);
     let kept = client.create_database("kept").await.expect("creates");
     let doomed = client.create_database("doomed").await.expect("creates");
 
@@ -89,13 +90,13 @@ async fn a_dropped_index_frees_its_space() {
     let cluster = one_shard(82).await;
     let notes = cluster.client().create_database("notes").index("tags").await.expect("creates");
 
-    // Each tag has an index entry, which is several times as long as the tag.
-    for n in 0..1_500 {
-        let tags: Vec<_> = (0..100).map(|tag| n * 100 + tag).collect();
-        notes.insert_one(&json!({"_id": format!("{n:04}"), "tags": tags})).await.expect("inserts");
+    // Each tag has an index entry, which has the id too.
+    for n in 0..1_000 {
+        let tags: Vec<_> = (0..100).map(|tag| tag * 1_000 + n).collect();
+        notes.insert_one(&json!({"_id": noise(60), "tags": tags})).await.expect("inserts");
     }
 
-    let full = grows(&cluster, 5_000_000).await;
+    let full = grows(&cluster, 6_000_000).await;
 
     notes.drop_index("tags").await.expect("drops");
     shrinks(&cluster, full / 2).await;

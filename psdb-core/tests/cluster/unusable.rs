@@ -8,6 +8,8 @@ use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
 use psdb_core::{Cluster, Error};
 use serde_json::json;
 
+use crate::support::images::images_with;
+
 const DIR: &str = "/d";
 const PAGE_BYTES: usize = 8_192;
 
@@ -89,16 +91,11 @@ async fn opening_a_database_returns_damage_that_is_found_while_the_log_is_applie
     drop(cluster);
 
     // Damage every page that has texts of documents.
-    let mut damaged = 0;
     let file = disk.open(&page_file(1), OpenMode::Write).expect("opens");
-    for page in 2..file.len().expect("has a length") / PAGE_BYTES as u64 {
-        let mut bytes = vec![0; PAGE_BYTES];
-        file.read_exact_at(&mut bytes, page * PAGE_BYTES as u64).expect("reads");
-        if bytes.windows(64).any(|part| part.iter().all(|byte| *byte == b'x')) {
-            file.write_at(&[0xa5; 64], page * PAGE_BYTES as u64 + 4_000).expect("writes");
-            damaged += 1;
-        }
-    }
+    let mut bytes = vec![0; file.len().expect("has a length") as usize];
+    file.read_exact_at(&mut bytes, 0).expect("reads");
+    let places = images_with(&bytes, &text).into_iter();
+    let damaged = places.map(|at| file.write_at(&[0xa5; 64], at).expect("writes")).count();
     file.sync().expect("syncs");
     assert!(damaged > 100, "{damaged} pages hold documents");
 

@@ -1,6 +1,9 @@
 //! Proves that damaged pages cost no request: bytes flip in the page files of one worker after
 //! another, while clients read, write and scan. `PSDB_FLIPS` sets how often.
 
+#[path = "../../../psdb-core/tests/cluster/support/images.rs"]
+mod images;
+
 use std::fs::OpenOptions;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
@@ -40,17 +43,14 @@ async fn load(kind: u64, notes: Database, is_over: Arc<AtomicBool>) -> u64 {
     sent
 }
 
-/// Overwrites texts wherever they are in a file. It is opened once: a repair may replace it
+/// Damages all pages of a file that have these texts. It is opened once: a repair may replace it
 /// meanwhile, and the new file must stay whole.
 fn damage(path: &Path, texts: &[String]) {
     let mut file = OpenOptions::new().read(true).write(true).open(path).expect("opens");
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).expect("reads");
-    let has_text = |at: &usize| texts.iter().any(|text| bytes[*at..].starts_with(text.as_bytes()));
-    for at in (0..bytes.len()).filter(has_text) {
-        file.seek(SeekFrom::Start(at as u64))
-            .and_then(|_| file.write_all(b"XXXX"))
-            .expect("writes");
+    for at in texts.iter().flat_map(|text| images::images_with(&bytes, text)) {
+        file.seek(SeekFrom::Start(at)).and_then(|_| file.write_all(b"XXXX")).expect("writes");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Clients, disks and random documents for several cluster tests.
 
 pub(super) mod gate;
+pub(super) mod images;
 pub(super) mod lost_replies;
+pub(super) mod noise;
 pub(super) mod writers;

@@ -69,7 +69,7 @@ pub(super) async fn run(stage: &Stage) {
     let restored = embedded(world, &SimDisk::new()).await;
     for disk in backups {
         let client = restored.client();
-        client.restore_from(DIRECTORY).on_disk(disk).await.expect("restores");
+        client.restore_from(DIRECTORY).databases([DATABASE]).on_disk(disk).await.expect("restores");
         bank.audit("a backup", &client.database(DATABASE)).await.expect("finds");
         client.delete_database(DATABASE).await.expect("deletes");
     }
