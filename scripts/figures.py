@@ -7,7 +7,9 @@ page is written by hand. `benches/src/report.rs` does the same for the benchmark
 import os
 import platform
 import re
+import resource
 import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -30,6 +32,15 @@ def write_section(page: str, name: str, figures: str, rivals: Sequence[str] = ()
 def print_goal(what: str, figure: float, least: float) -> None:
     """Goals go to the terminal only."""
     print(f"{'met   ' if figure >= least else 'missed'} {what}: {figure:.2f}, goal at least {least}")
+
+
+def bytes_in(folder: Path) -> int:
+    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
+
+
+def cpu_seconds() -> float:
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime
 
 
 def _split(page: str, name: str) -> tuple[str, str, str]:
