@@ -236,6 +236,7 @@ pub fn reason(error: &Error) -> &'static str {
         Error::DirectoryInUse { .. } => "DIRECTORY_IN_USE",
         Error::WrongIdentity { .. } => "WRONG_IDENTITY",
         Error::NewerFormat { .. } => "NEWER_FORMAT",
+        Error::WrongKey { .. } => "WRONG_KEY",
         Error::ShuttingDown { .. } => "SHUTTING_DOWN",
         Error::Internal { .. } => "INTERNAL",
         Error::Unauthenticated { .. } => "UNAUTHENTICATED",

@@ -32,7 +32,10 @@ pub const GROUP_VERSION: u8 = 3;
 /// The version of a request with options (`protocol::envelope`). It is never stored.
 #[doc(hidden)]
 pub const ENVELOPE_VERSION: u8 = 4;
-/// The highest version of stored frames that this build reads.
+/// The version of a frame around an encrypted one (`storage::encrypted_frame`).
+#[doc(hidden)]
+pub const ENCRYPTED_VERSION: u8 = 128;
+/// The highest version of plain stored frames that this build reads.
 #[doc(hidden)]
 pub const NEWEST: u8 = GROUP_VERSION;
 
@@ -127,9 +130,15 @@ pub fn encode_sized<T: Serialize>(version: u8, value: &T, size_bytes: usize) -> 
 
 /// Writes one frame into an empty buffer.
 fn write<T: Serialize>(version: u8, value: &T, bytes: &mut Vec<u8>) {
+    write_with(version, bytes, |bytes| append_bare(value, bytes));
+}
+
+/// Writes one frame into an empty buffer. `append_payload` gets that buffer.
+#[doc(hidden)]
+pub fn write_with(version: u8, bytes: &mut Vec<u8>, append_payload: impl FnOnce(&mut Vec<u8>)) {
     bytes.extend_from_slice(&[0; HEADER_BYTES - 1]);
     bytes.push(version);
-    append_bare(value, bytes);
+    append_payload(bytes);
 
     let length = u32::try_from(bytes.len() - 8).expect("a frame stays below 4 GiB");
     let crc = crc32fast::hash(&bytes[8..]);

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::encryption::Keyring;
 use super::instant::Instant;
 
 /// The zeros that [`File::fill_with_zeros`] writes at once.
@@ -201,6 +202,12 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// How much longer each piece of blocking work on this disk takes in a simulation.
     fn latency(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// The keys of the encrypted directory that this disk is used for.
+    #[doc(hidden)]
+    fn keyring(&self) -> Option<&Arc<Keyring>> {
+        None
     }
 
     /// The counters since this disk was created.

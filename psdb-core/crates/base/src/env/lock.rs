@@ -198,6 +198,8 @@ order_of_locks! {
 
     // The environment.
     BorrowingTask: "Whether a thread polls a task that may run on the thread of a caller.",
+    PrivateFile + DURING_IO: "The blocks of an encrypted temporary file.",
+    Keyring: "The data keys of a directory.",
     HeldDirectories: "The directories that a real disk reaches through descriptors.",
     SimDisk: "The names and the faults of a simulated disk.",
     SimFile: "The content of a simulated file.",

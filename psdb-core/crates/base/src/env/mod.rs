@@ -9,6 +9,7 @@
 //!     -- random       one generator, also for document ids (UUIDv7)
 //!     -- disk         trait Disk: RealDisk or SimDisk; one for each node, see Env::with_disk
 //!     -- scratch      temporary files on that disk, for queries that spill
+//!     -- encryption   the keys of its directories and temporary files
 //!     -- system       the calls that differ between Linux, macOS and Windows
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
 //!     -- cores        spare threads for the parts of a scan
@@ -56,6 +57,8 @@ pub mod task;
 pub mod virtual_time;
 
 mod cores;
+#[doc(hidden)]
+pub mod encryption;
 mod instant;
 #[doc(hidden)]
 pub mod lending;
@@ -85,6 +88,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 pub use cores::Cores;
+#[doc(inline)]
+pub use encryption::EncryptionKey;
 pub use instant::Elapsed;
 pub use scratch::SpillLimits;
 pub use scratch::{TemporaryDirectory, TemporaryFile};
@@ -147,6 +152,9 @@ pub struct Env {
     difference: Difference,
     /// The temporary files of this node.
     scratch: Arc<Scratch>,
+    /// The key of its directories, and what encrypts its temporary files.
+    key: Option<EncryptionKey>,
+    algorithms: Option<&'static dyn encryption::Algorithms>,
 }
 
 /// Shared by all clones of an `Env`.
@@ -204,6 +212,8 @@ impl Env {
             ahead_millis: Arc::default(),
             difference: Difference::default(),
             scratch: Arc::default(),
+            key: None,
+            algorithms: None,
         }
     }
 
@@ -214,9 +224,8 @@ impl Env {
     /// be set separately.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn with_disk(&self, disk: Arc<dyn Disk>) -> Env {
-        let shared = self.shared.clone();
         let (work, ahead_millis, difference, scratch) = Default::default();
-        Env { shared, disk, work, ahead_millis, difference, scratch }
+        Env { disk, work, ahead_millis, difference, scratch, ..self.clone() }
     }
 
     /// The same environment, with a disk that [holds](Disk::hold_dir) the directory at `path`.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::{Disk as _, Env, File, OpenMode, RealDisk};
+use super::{Disk as _, Env, File, RealDisk};
 use crate::types::{Error, Result};
 
 /// How much memory and disk the sorts and groups of queries may use.
@@ -126,7 +126,7 @@ impl Env {
             if own.is_none() && self.blocks_inline() {
                 self.disk.create_dir_all(&directory)?;
             }
-            let file = self.disk.open(&path, OpenMode::Create)?;
+            let file = self.create_private_file(&path)?;
             self.disk.remove(&path).map(|()| file)
         };
         let file = create().map_err(|error| failed(&directory, &error))?;

@@ -116,11 +116,21 @@ pub enum PlantedBug {
     ImagesSwapped,
     /// A packed array has its floats rounded to 4 bytes.
     PackingRounds,
+    /// The nonce of an entry is its place in the log.
+    NonceRepeats,
+    /// A directory opens with a wrong key, so its log looks damaged.
+    WrongKeyAccepted,
+    /// A sort of an encrypted node spills plain text.
+    PlainSpill,
+    /// The file of a snapshot is not encrypted.
+    PlainSnapshot,
+    /// A backup ignores its key.
+    PlainBackup,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 53] = [
+    pub const ALL: [PlantedBug; 58] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -148,6 +158,11 @@ impl PlantedBug {
         PlantedBug::ChunkInOneMap,
         PlantedBug::ImagesSwapped,
         PlantedBug::PackingRounds,
+        PlantedBug::NonceRepeats,
+        PlantedBug::WrongKeyAccepted,
+        PlantedBug::PlainSpill,
+        PlantedBug::PlainSnapshot,
+        PlantedBug::PlainBackup,
         PlantedBug::ReadShardsNotPrepared,
         PlantedBug::AppliedBeforeSync,
         PlantedBug::ReadAtOnceUnchecked,
@@ -206,6 +221,11 @@ impl PlantedBug {
             PlantedBug::ChunkInOneMap => "chunk-in-one-map",
             PlantedBug::ImagesSwapped => "images-swapped",
             PlantedBug::PackingRounds => "packing-rounds",
+            PlantedBug::NonceRepeats => "nonce-repeats",
+            PlantedBug::WrongKeyAccepted => "wrong-key-accepted",
+            PlantedBug::PlainSpill => "plain-spill",
+            PlantedBug::PlainSnapshot => "plain-snapshot",
+            PlantedBug::PlainBackup => "plain-backup",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
             PlantedBug::AppliedBeforeSync => "applied-before-sync",
             PlantedBug::ReadAtOnceUnchecked => "read-at-once-unchecked",

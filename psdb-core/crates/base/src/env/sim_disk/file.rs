@@ -5,6 +5,7 @@
 //!
 //! **See also:** `image`, which decides what a power loss leaves of the file.
 
+use std::cell::Cell;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -17,6 +18,21 @@ use super::fault::Operation;
 use super::{SimDisk, State, no_power};
 use crate::env::File;
 use crate::env::lock::{MutexGuard, rank};
+
+/// Looks at the bytes of a write.
+type WriteObserver = fn(&[u8]);
+
+thread_local! {
+    static OBSERVER: Cell<Option<WriteObserver>> = const { Cell::new(None) };
+}
+
+impl SimDisk {
+    /// Calls `observer` with each write of this thread to any simulated disk, from now on.
+    #[doc(hidden)]
+    pub fn observe_writes(observer: WriteObserver) {
+        OBSERVER.set(Some(observer));
+    }
+}
 
 /// An open file. It works until the next power loss.
 pub(super) struct SimFile {
@@ -65,6 +81,7 @@ impl File for SimFile {
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        OBSERVER.get().inspect(|observer| observer(data));
         let mut state = self.writable_state()?;
         self.disk.shared.counters.count_write(data.len());
         let tracked = state.survives_power_loss;

@@ -557,6 +557,15 @@ pub enum Error {
         /// When it was cleared.
         time: Timestamp,
     },
+    /// The key of an encrypted directory or backup is wrong or missing, or a key was given for one
+    /// that is not encrypted. Nothing was changed.
+    #[error("{path} cannot be opened: {reason}")]
+    WrongKey {
+        /// The directory.
+        path: String,
+        /// Which of these it is.
+        reason: String,
+    },
 }
 
 /// The values that several documents have, for the text of an error.
@@ -714,6 +723,7 @@ impl Error {
             | Error::FeedOff { .. }
             | Error::FeedGap { .. }
             | Error::AcrossClear { .. }
+            | Error::WrongKey { .. }
             | Error::NewerFormat { .. } => Code::FailedPrecondition,
             Error::Unavailable { .. }
             | Error::SessionEvicted { .. }
@@ -780,6 +790,7 @@ impl Error {
             | Error::FeedOff { .. }
             | Error::FeedGap { .. }
             | Error::AcrossClear { .. }
+            | Error::WrongKey { .. }
             | Error::InvalidFeedToken { .. }
             | Error::NewerFormat { .. } => Outcome::NotApplied,
         }
@@ -880,6 +891,7 @@ impl Error {
             | Error::FeedOff { .. }
             | Error::FeedGap { .. }
             | Error::AcrossClear { .. }
+            | Error::WrongKey { .. }
             | Error::InvalidFeedToken { .. }
             | Error::Internal { .. } => false,
         }
