@@ -49,8 +49,12 @@ fuzz_target!(|input: &[u8]| {
     drop(Store::check_file(&disk, Path::new(PATH)));
     drop(Store::salvage(&disk, Path::new(PATH), &mut |_, _, _| ()));
     if let Err(error) = read_all(&disk) {
-        let is_known =
-            matches!(error, StorageError::Corrupt { .. } | StorageError::NewerFormat { .. });
+        let is_known = matches!(
+            error,
+            StorageError::Corrupt { .. }
+                | StorageError::NewerFormat { .. }
+                | StorageError::WrongKey { .. }
+        );
         assert!(is_known, "{error}");
     }
 });

@@ -205,10 +205,26 @@ impl Shared {
             std::mem::take(&mut progress.is_unconfirmed).then(|| progress.newest.clone())
         };
         for superblock in unconfirmed.iter().chain([superblock]) {
-            self.pager.write_bytes(&superblock.encode(), superblock::offset(superblock.slot))?;
+            self.pager
+                .write_bytes(&self.stored(superblock), superblock::offset(superblock.slot))?;
             self.pager.sync()?;
         }
         Ok(())
+    }
+
+    /// Returns a superblock as it is stored. If the file has it already, these are the same bytes:
+    /// with another nonce, a torn write would destroy it.
+    fn stored(&self, superblock: &Superblock) -> Vec<u8> {
+        let (plain, keyring) = (superblock.encode(), self.pager.keyring());
+        let present = || {
+            let mut bytes = vec![0; plain.len()];
+            let offset = superblock::offset(superblock.slot);
+            self.pager.file().read_exact_at(&mut bytes, offset).ok()?;
+            (superblock::decrypt(bytes.clone(), keyring).ok()? == plain).then_some(bytes)
+        };
+        // One wrong read must not decide this.
+        let present = keyring.and_then(|_| present().or_else(present));
+        present.unwrap_or_else(|| superblock::encrypt(plain, keyring))
     }
 }
 

@@ -7,6 +7,7 @@
 //! DIR/discarded    framed, only in an outdated copy: why the directory must not be used
 //! DIR/masters      framed, on masters: see `master::admission::peer_records`
 //! DIR/kept         zeros: reserved space, so that the node can start on a full disk
+//! DIR/data-keys    only if it is encrypted: see `data_keys`
 //! DIR/wal/ ...     what the node stores
 //! ```
 //! The *directory number* is drawn at random when the directory is made. A directory that was lost
@@ -25,8 +26,8 @@
 //! 1. Identity and notes are replaced as a whole: written to another file, synced, renamed, and the
 //!    folder is synced.
 //! 2. No two processes have the directory open (as far as the file system's locks reach).
-//! 3. If a file of the directory has a format that only newer builds read, nothing in the directory
-//!    is changed.
+//! 3. If the key is wrong, or a file has a format that only newer builds read, nothing in the
+//!    directory is changed.
 //! 4. [`Directory::env`] reaches only the directory that was locked, whatever happens to its path.
 //!
 //! **See also:** `master::admission` and `metadata::workers`, which decide whether a master or a
@@ -39,12 +40,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{StorageError, Store, Wal};
+use super::{DataKeys, StorageError, Store, Wal, encrypted_frame, small_file};
 use crate::codec::frame;
 use crate::env::disk::is_full;
+use crate::env::encryption::Keyring;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env, OpenMode};
 use crate::storage::LOG_TARGET;
@@ -56,7 +59,6 @@ const IDENTITY: &str = "identity";
 const LOG: &str = "wal";
 const PAGE_FILES: &str = "groups";
 const DISCARDED: &str = "discarded";
-const MAX_FILE_BYTES: u64 = 1 << 20;
 const START_RESERVE: &str = "kept";
 /// The size of the reserved space: enough for a start, some deletions, and a checkpoint of each
 /// group.
@@ -163,7 +165,7 @@ impl Directory {
     ) -> Result<Directory> {
         let env = &hold_directory(env, path).await?;
         let deadline = env.instant() + LOCK_TIMEOUT;
-        let ((lock, identity), reserve) = loop {
+        let ((env, lock, identity), reserve) = loop {
             let task_env = env.clone();
             let place = path.to_owned();
             let name = node.to_owned();
@@ -182,7 +184,7 @@ impl Directory {
 
         env.spill_into(path);
         Ok(Directory {
-            env: env.clone(),
+            env,
             path: path.to_owned(),
             kind,
             identity: Arc::new(Mutex::new(identity)),
@@ -217,6 +219,24 @@ impl Directory {
     pub async fn data_bytes(&self) -> u64 {
         let (disk, path) = (self.env.disk().clone(), self.path.clone());
         self.env.blocking(move || data_bytes(&*disk, &path)).await
+    }
+
+    /// Whether its data are encrypted.
+    #[doc(hidden)]
+    pub fn is_encrypted(&self) -> bool {
+        self.env.disk().keyring().is_some()
+    }
+
+    /// Whether a rotation has added a data key that not all data have yet.
+    ///
+    /// # Errors
+    ///
+    /// The file of the keys is lost or damaged, so the directory would not open again.
+    #[doc(hidden)]
+    pub async fn is_rotating(&self) -> Result<bool, StorageError> {
+        let Some(keyring) = self.env.disk().keyring().cloned() else { return Ok(false) };
+        let (disk, path) = (self.env.disk().clone(), self.path.clone());
+        Ok(!self.env.blocking(move || DataKeys::of(&*disk, &path).is_settled(&keyring)).await?)
     }
 
     /// The node and the cluster that the directory belongs to.
@@ -330,7 +350,7 @@ impl fmt::Debug for Directory {
     }
 }
 
-type Opened = (Box<dyn Send + Sync>, Identity);
+type Opened = (Env, Box<dyn Send + Sync>, Identity);
 
 /// The directory, and which process has it open, if that is known.
 fn named_with_owner(path: &Path, refusal: &io::Error) -> String {
@@ -357,11 +377,16 @@ pub async fn hold_directory(env: &Env, path: &Path) -> Result<Env> {
 
 /// Locks the directory, checks that `node` may use it, and counts this start if that is needed.
 fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opened> {
-    let disk = env.disk();
-    let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
+    // Locking writes a file.
+    keyring_of(env, path)?;
+    let lock = env.disk().lock(&path.join(LOCK)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: named_with_owner(path, &error) },
         _ => failed("lock", path, &error),
     })?;
+
+    let keys = DataKeys::of(&**env.disk(), path);
+    let env = &env.with_keyring(keys.unlock_or_create(env.key(), has_data(env, path))?);
+    let disk = env.disk();
 
     // Nothing is changed in a directory that this build or this node must not use.
     check_formats(&**disk, path)?;
@@ -394,12 +419,23 @@ fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opene
         if is_exhausted(&**disk, path) {
             make_room(&**disk, path).map_err(|error| failed("make room in", path, &error))?;
         }
-        return Ok((lock, identity));
+        return Ok((env.clone(), lock, identity));
     }
     identity.incarnation += 1;
     write_identity(env, path, &identity)
         .map_err(|error| failed("write the identity of", path, &error))?;
-    Ok((lock, identity))
+    Ok((env.clone(), lock, identity))
+}
+
+/// Checks the key of `env` for a directory, and changes nothing. See [`DataKeys::unlock`].
+#[doc(hidden)]
+pub fn keyring_of(env: &Env, path: &Path) -> Result<Option<Arc<Keyring>>, StorageError> {
+    DataKeys::of(&**env.disk(), path).unlock(env.key(), has_data(env, path))
+}
+
+/// One part is enough, since a damaged directory may have lost the others.
+fn has_data(env: &Env, path: &Path) -> bool {
+    [IDENTITY, LOG, PAGE_FILES].iter().any(|part| env.disk().exists(&path.join(part)))
 }
 
 /// Locks a directory that a node has used, without counting a start. Returns an environment that
@@ -408,7 +444,7 @@ fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opene
 /// # Errors
 ///
 /// [`StorageError::NotDataDirectory`], [`StorageError::InUse`], [`StorageError::NewerFormat`],
-/// [`StorageError::Io`].
+/// [`StorageError::WrongKey`], [`StorageError::Io`].
 #[doc(hidden)]
 pub fn lock_existing(env: &Env, path: &Path) -> Result<(Env, Box<dyn Send + Sync>), StorageError> {
     let env = env.holding(path).map_err(|error| match error.kind() {
@@ -417,17 +453,18 @@ pub fn lock_existing(env: &Env, path: &Path) -> Result<(Env, Box<dyn Send + Sync
     })?;
     let disk = &**env.disk();
 
-    // Locking writes a file, which must not happen among the user's own files. One part is enough,
-    // since a damaged directory may have lost the others.
-    if ![IDENTITY, LOG, PAGE_FILES].iter().any(|part| disk.exists(&path.join(part))) {
+    // Locking writes a file, which must not happen among the user's own files.
+    if !has_data(&env, path) {
         return Err(StorageError::NotDataDirectory { path: path.to_owned() });
     }
+    keyring_of(&env, path)?;
 
     let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => StorageError::InUse { path: path.to_owned() },
         _ => StorageError::io("lock", path, error),
     })?;
-    check_formats(disk, path)?;
+    let env = env.with_keyring(keyring_of(&env, path)?);
+    check_formats(&**env.disk(), path)?;
     Ok((env, lock))
 }
 
@@ -561,8 +598,8 @@ fn check_formats(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
     let notes = notes.map(|name| read::<()>(disk, path, &name).map(drop));
 
     for checked in notes.chain(page_files).chain([Wal::check_version(disk, &log)]) {
-        if let Err(newer @ StorageError::NewerFormat { .. }) = checked {
-            return Err(newer);
+        if let Err(StorageError::NewerFormat { .. } | StorageError::WrongKey { .. }) = checked {
+            return checked;
         }
     }
     Ok(())
@@ -575,36 +612,22 @@ fn read<T: DeserializeOwned>(
     name: &str,
 ) -> Result<Option<T>, StorageError> {
     let path = path.join(name);
-    let file = match disk.open(&path, OpenMode::Read) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io("open", &path, error)),
-    };
-
-    let read_failed = |error| StorageError::io("read", &path, error);
-    let length = file.len().map_err(read_failed)?;
-    if length > MAX_FILE_BYTES {
-        let reason = format!("it has {length} bytes; the limit is {MAX_FILE_BYTES}");
-        return Err(StorageError::corrupt(&path, 0, reason));
-    }
-
-    let mut bytes = vec![0; length as usize];
-    let read = file.read_at(&mut bytes, 0).map_err(read_failed)?;
-    bytes.truncate(read);
+    let Some(stored) = small_file::read(disk, &path)? else { return Ok(None) };
+    let bytes = encrypted_frame::decrypt(keyring_for(disk, name), name.as_bytes(), stored);
+    let bytes = bytes.ok_or_else(|| StorageError::corrupt(&path, 0, "it cannot be decrypted"))?;
     frame::decode(&bytes).map(Some).map_err(|error| StorageError::frame(&path, 0, &error))
 }
 
-/// Replaces a file of the directory durably and as a whole.
-fn write(env: &Env, path: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let disk = env.disk();
-    let part = path.join(format!("{name}.part"));
-    let file = disk.open(&part, OpenMode::Create)?;
-    // A crash may have left a longer file.
-    file.set_len(0)?;
-    file.write_at(bytes, 0)?;
-    file.sync()?;
-    disk.rename(&part, &path.join(name))?;
-    disk.sync_dir(path)
+/// Replaces a framed file of the directory.
+fn write(env: &Env, path: &Path, name: &str, bytes: &Bytes) -> io::Result<()> {
+    let disk = &**env.disk();
+    let stored = encrypted_frame::encrypt(keyring_for(disk, name), name.as_bytes(), bytes.clone());
+    small_file::replace(disk, path, name, &stored)
+}
+
+/// The identity stays plain, because it is read before a directory is opened.
+fn keyring_for<'a>(disk: &'a dyn Disk, name: &str) -> Option<&'a Keyring> {
+    disk.keyring().filter(|_| name != IDENTITY).map(AsRef::as_ref)
 }
 
 fn unusable(path: &Path, reason: String) -> Error {

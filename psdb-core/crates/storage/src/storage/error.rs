@@ -101,9 +101,24 @@ pub enum StorageError {
         /// The directory.
         path: PathBuf,
     },
+    /// The key is wrong or missing, or the directory is not encrypted. Nothing was changed.
+    #[error("{} cannot be opened: {reason}", path.display())]
+    WrongKey {
+        /// The directory, or a file in it.
+        path: PathBuf,
+        /// Which of these it is.
+        reason: &'static str,
+    },
 }
 
 impl StorageError {
+    /// Returns the error for encrypted data in a directory without data keys.
+    #[doc(hidden)]
+    pub fn lost_keys(path: &Path) -> StorageError {
+        let reason = "it is encrypted, but the file 'data-keys' is missing";
+        StorageError::WrongKey { path: path.to_owned(), reason }
+    }
+
     /// Wraps an error of the system about `path`.
     #[doc(hidden)]
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> StorageError {
@@ -134,6 +149,7 @@ impl StorageError {
     #[doc(hidden)]
     pub fn frame(path: &Path, offset: u64, error: &FrameError) -> StorageError {
         let newer = match *error {
+            FrameError::Version(frame::ENCRYPTED_VERSION) => Err(StorageError::lost_keys(path)),
             FrameError::Version(found) => {
                 StorageError::check_version(path, "frame", found.into(), frame::NEWEST.into())
             }
@@ -151,6 +167,9 @@ impl From<StorageError> for Error {
             }
             StorageError::NewerFormat { path, reason } => {
                 Error::NewerFormat { path: path.display().to_string(), reason }
+            }
+            StorageError::WrongKey { path, reason } => {
+                Error::WrongKey { path: path.display().to_string(), reason: reason.to_owned() }
             }
             StorageError::InUse { path } => {
                 Error::DirectoryInUse { path: path.display().to_string() }

@@ -10,6 +10,7 @@
 //! - `wal`: one log for many streams, with group commit.
 //! - `directory`: which node a data directory belongs to. `headroom`: whether its disk has room.
 //!   `leftovers`: the room that interrupted writes still take.
+//! - `data_keys`: the keys of an encrypted directory. `encrypted_frame`, `small_file`: its notes.
 //! - `error`: the errors of all these modules.
 //!
 //! Invariants:
@@ -18,8 +19,6 @@
 //!    reopens it.
 //! 3. Damaged bytes are reported with file and offset. Their content is never guessed. They are cut
 //!    off only if they can only be the unacknowledged end of a log that was not closed.
-//!
-//! **Not supported:** encryption.
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod error;
@@ -30,17 +29,23 @@ pub mod store;
 pub mod wal;
 
 mod checkpoint;
+mod data_keys;
 mod directory;
+#[doc(hidden)]
+pub mod encrypted_frame;
 mod freelist;
 mod headroom;
 mod leftovers;
 mod page;
 mod page_map;
 mod pager;
+mod small_file;
 mod superblock;
 
+pub use data_keys::DataKeys;
 pub use directory::{
-    DirectoryKind, check_not_discarded, hold_directory, lock_existing, read_note, write_note,
+    DirectoryKind, check_not_discarded, hold_directory, keyring_of, lock_existing, read_note,
+    write_note,
 };
 pub use headroom::{Claim, DiskRoom, FileRoom, fits_above_floor};
 pub use leftovers::cut_leftovers;

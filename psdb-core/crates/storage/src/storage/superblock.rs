@@ -8,13 +8,16 @@
 //! 20  slot u32          0 or 1
 //! 24  generation u64    of the checkpoint
 //! 32  page count u32    of the file
-//! 36  reserved u32      0
+//! 36  encrypted u32     0 or 1
 //! 40  catalog: pointer to its chain, 16 bytes · length u32
 //! 60  used pages: length u32 · pointer to the chain, 16 bytes
 //! 80  note length u32
 //! 84  note              what the owner keeps with the checkpoint, such as the applied index
 //!  .. zero up to 8192, but in version 2 the last 18 bytes lead to the page map
 //! ```
+//! In an encrypted file, the bytes from 40 to the end of the longest note and the last 18 are one
+//! record at byte 40. Its context is the bytes from 12 to 40.
+//!
 //! Checkpoints overwrite the two superblocks in turns. The *catalog* lists the trees with their
 //! roots. The *used pages* are one bit for each page of the file (`freelist`).
 //!
@@ -23,6 +26,7 @@
 //!
 //! **See also:** `store::open`, which chooses between the two.
 
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -30,6 +34,7 @@ use bytes::Bytes;
 use super::StorageError;
 use super::page::{PAGE_BYTES, PageId, Pointer, u32_at, u64_at};
 use super::page_map::MapRoot;
+use crate::env::encryption::Keyring;
 
 const MAGIC: &[u8; 8] = b"PSDBPAGE";
 /// The highest version of page files that this build reads and writes.
@@ -38,6 +43,10 @@ const VERSION: u32 = 2;
 const FIXED_VERSION: u32 = 1;
 const MAP: usize = PAGE_BYTES - MapRoot::BYTES;
 const NOTE: usize = 84;
+const NOTE_END: usize = NOTE + MAX_NOTE_BYTES;
+const IS_ENCRYPTED: usize = 36;
+/// Where the record of an encrypted superblock is.
+const RECORD: Range<usize> = 40..NOTE_END + MapRoot::BYTES + Keyring::OVERHEAD_BYTES;
 /// The most bytes of a checkpoint's note.
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub const MAX_NOTE_BYTES: usize = 4096;
@@ -49,15 +58,57 @@ pub(super) fn offset(slot: usize) -> u64 {
 
 /// Refuses a superblock that only newer builds read. Every version has the version number and the
 /// checksum in the same places as this one. A damaged superblock is not refused here, since its
-/// version is not known.
-pub(super) fn check_version(bytes: &[u8], path: &Path) -> Result<(), StorageError> {
-    let is_whole = bytes.len() == PAGE_BYTES
-        && bytes.starts_with(MAGIC)
-        && u32_at(bytes, 8) == crc32fast::hash(&bytes[12..]);
-    if !is_whole {
+/// version is not known. An encrypted one is refused unless the caller `has_keys`.
+pub(super) fn check_version(bytes: &[u8], path: &Path, has_keys: bool) -> Result<(), StorageError> {
+    if !is_whole(bytes) {
         return Ok(());
     }
-    StorageError::check_version(path, "page file", u32_at(bytes, 12), VERSION)
+    StorageError::check_version(path, "page file", u32_at(bytes, 12), VERSION)?;
+    if !has_keys && u32_at(bytes, 12) == VERSION && u32_at(bytes, IS_ENCRYPTED) == 1 {
+        return Err(StorageError::lost_keys(path));
+    }
+    Ok(())
+}
+
+/// Returns an encoded superblock as it is stored.
+pub(super) fn encrypt(plain: Vec<u8>, keyring: Option<&Keyring>) -> Vec<u8> {
+    let Some(keyring) = keyring else { return plain };
+    let mut bytes = plain[..RECORD.start].to_vec();
+    bytes[IS_ENCRYPTED] = 1;
+    let context = bytes[12..].to_vec();
+    keyring.encrypt(
+        &context,
+        &[&plain[RECORD.start..NOTE_END], &plain[MAP..]].concat(),
+        &mut bytes,
+    );
+    bytes.resize(PAGE_BYTES, 0);
+    with_checksum(bytes)
+}
+
+/// Reverses [`encrypt`]. A wrong checksum is left for [`Superblock::decode`] to describe.
+pub(super) fn decrypt(mut bytes: Vec<u8>, keyring: Option<&Keyring>) -> Result<Vec<u8>, String> {
+    let Some(keyring) = keyring.filter(|_| is_whole(&bytes)) else { return Ok(bytes) };
+    let mut plain = bytes[..RECORD.start].to_vec();
+    let content = keyring.decrypt(&plain[12..], &mut bytes[RECORD]);
+    let (fields, map) =
+        content.ok_or("a superblock cannot be decrypted")?.split_at(NOTE_END - RECORD.start);
+    plain[IS_ENCRYPTED] = 0;
+    plain.extend_from_slice(fields);
+    plain.resize(MAP, 0);
+    plain.extend_from_slice(map);
+    Ok(with_checksum(plain))
+}
+
+fn is_whole(bytes: &[u8]) -> bool {
+    bytes.len() == PAGE_BYTES
+        && bytes.starts_with(MAGIC)
+        && u32_at(bytes, 8) == crc32fast::hash(&bytes[12..])
+}
+
+fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
+    let checksum = crc32fast::hash(&bytes[12..]);
+    bytes[8..12].copy_from_slice(&checksum.to_le_bytes());
+    bytes
 }
 
 /// The content of a superblock.
@@ -103,9 +154,7 @@ impl Superblock {
         put(80, &(self.note.len() as u32).to_le_bytes());
         put(NOTE, &self.note);
         put(MAP, &self.map.map(MapRoot::encode).unwrap_or_default());
-        let checksum = crc32fast::hash(&bytes[12..]);
-        bytes[8..12].copy_from_slice(&checksum.to_le_bytes());
-        bytes
+        with_checksum(bytes)
     }
 
     /// Decodes the superblock of `slot`, or returns what is wrong with it.

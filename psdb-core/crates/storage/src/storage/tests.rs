@@ -273,7 +273,7 @@ proptest::proptest! {
         disk.open(path, OpenMode::Create).unwrap().write_at(&bytes, 0).unwrap();
         drop(Store::check_file(&disk, path));
         match read_pages(&disk) {
-            Ok(_) | Err(StorageError::Corrupt { .. } | StorageError::NewerFormat { .. }) => {}
+            Ok(_) | Err(StorageError::Corrupt { .. } | StorageError::NewerFormat { .. } | StorageError::WrongKey { .. }) => {}
             Err(error) => panic!("{error}"),
         }
     }

@@ -156,8 +156,14 @@ impl PageMap {
     }
 
     /// The map of a file with `end` sectors and these checkpoints. A page whose extent is not in
-    /// the file, or overlaps another, gets none, so that reading it reports damage.
-    pub(super) fn new(end: u64, newest: Occupied<'_>, older: Option<Occupied<'_>>) -> PageMap {
+    /// the file, or overlaps another, gets none, so that reading it reports damage. No image has
+    /// more than `place` sectors.
+    pub(super) fn new(
+        end: u64,
+        place: u64,
+        newest: Occupied<'_>,
+        older: Option<Occupied<'_>>,
+    ) -> PageMap {
         let mut taken = TakenSectors::new(end.max(FIRST_SECTOR));
         taken.claim(0..FIRST_SECTOR);
         let stored = newest.extents();
@@ -181,7 +187,7 @@ impl PageMap {
         for checkpoint in older.into_iter().chain([newest]) {
             map.compare_copy(checkpoint);
         }
-        map.sectors = taken.into_free();
+        map.sectors = taken.into_free(place);
         map
     }
 
@@ -211,7 +217,7 @@ impl PageMap {
 
     /// Treats all free sectors as taken, because a checkpoint that cannot be read may use them.
     pub(super) fn keep_free_sectors(&mut self) {
-        self.sectors = Sectors::new(self.sectors.end());
+        self.sectors = Sectors::new(self.sectors.end(), self.sectors.place);
     }
 
     pub(super) fn get(&self, id: PageId) -> Option<Extent> {
@@ -305,7 +311,7 @@ impl PageMap {
                 return Err(format!("sector {} is used twice", extent.start()));
             }
         }
-        let (used, known) = (taken.into_free().taken(), self.sectors.taken());
+        let (used, known) = (taken.into_free(self.sectors.place).taken(), self.sectors.taken());
         if used == known { Ok(()) } else { Err(format!("{used} sectors are used, not {known}")) }
     }
 

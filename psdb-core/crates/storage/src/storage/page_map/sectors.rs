@@ -11,8 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::storage::page::image::PAGE_SECTORS;
-
 /// The runs of free sectors in one file.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Sectors {
@@ -23,13 +21,15 @@ pub(in crate::storage) struct Sectors {
     end: u64,
     free: u64,
     places: u64,
+    /// The sectors of one place.
+    pub(super) place: u64,
 }
 
 impl Sectors {
     /// A file of `end` sectors, of which none is free.
-    pub(super) fn new(end: u64) -> Sectors {
-        let by_length = vec![BTreeSet::new(); PAGE_SECTORS as usize + 1];
-        Sectors { by_length, end, ..Sectors::default() }
+    pub(super) fn new(end: u64, place: u64) -> Sectors {
+        let by_length = vec![BTreeSet::new(); place as usize + 1];
+        Sectors { by_length, end, place, ..Sectors::default() }
     }
 
     /// The number of sectors in the file.
@@ -57,7 +57,7 @@ impl Sectors {
 
     /// By how many sectors the file grows at most for this many images.
     pub(in crate::storage) fn growth(&self, images: u64) -> u64 {
-        images.saturating_sub(self.places) * PAGE_SECTORS
+        images.saturating_sub(self.places) * self.place
     }
 
     /// The sectors in runs of fewer than `length`.
@@ -67,7 +67,7 @@ impl Sectors {
 
     /// The free sectors of `range` that belong to no place.
     pub(in crate::storage) fn fragments(&self, range: Range<u64>) -> u64 {
-        self.runs.range(range).map(|(_, length)| length % PAGE_SECTORS).sum()
+        self.runs.range(range).map(|(_, length)| length % self.place).sum()
     }
 
     /// Where [`Sectors::take`] would put `count` sectors.
@@ -111,18 +111,18 @@ impl Sectors {
     fn insert(&mut self, start: u64, length: u64) {
         if length > 0 {
             self.runs.insert(start, length);
-            self.by_length[length.min(PAGE_SECTORS) as usize].insert(start);
+            self.by_length[length.min(self.place) as usize].insert(start);
             self.free += length;
-            self.places += length / PAGE_SECTORS;
+            self.places += length / self.place;
         }
     }
 
     /// Returns the length of the run that began at `start`; 0 if there was none.
     fn remove(&mut self, start: u64) -> u64 {
         let Some(length) = self.runs.remove(&start) else { return 0 };
-        self.by_length[length.min(PAGE_SECTORS) as usize].remove(&start);
+        self.by_length[length.min(self.place) as usize].remove(&start);
         self.free -= length;
-        self.places -= length / PAGE_SECTORS;
+        self.places -= length / self.place;
         length
     }
 }
@@ -154,8 +154,8 @@ impl TakenSectors {
         is_free
     }
 
-    pub(super) fn into_free(self) -> Sectors {
-        let mut sectors = Sectors::new(self.end);
+    pub(super) fn into_free(self, place: u64) -> Sectors {
+        let mut sectors = Sectors::new(self.end, place);
         let mut start = self.next(0, false);
         while start < self.end {
             let end = self.next(start, true);
@@ -192,7 +192,7 @@ mod tests {
         fn the_lowest_fitting_sectors_are_taken(
             steps in prop::collection::vec((0..8_u8, 1..=16_u64, any::<usize>()), 0..200),
         ) {
-            let mut sectors = Sectors::new(1);
+            let mut sectors = Sectors::new(1, 16);
             let mut is_free = vec![false];
             let mut images: Vec<Range<u64>> = Vec::new();
             for (kind, count, choice) in steps {
@@ -225,7 +225,7 @@ mod tests {
             for image in images {
                 prop_assert!(taken.claim(image.clone()) && !taken.claim(image.end - 1..image.end));
             }
-            prop_assert_eq!(taken.into_free().runs, sectors.runs);
+            prop_assert_eq!(taken.into_free(16).runs, sectors.runs);
         }
     }
 }

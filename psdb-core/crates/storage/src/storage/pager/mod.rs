@@ -47,8 +47,9 @@ pub use cache::PageCache;
 use super::page::{Kind, PAGE_BYTES, Page, PageId, Pointer, image};
 use super::page_map::PageMap;
 use super::{FileRoom, StorageError};
-use crate::env::File;
+use crate::env::encryption::Keyring;
 use crate::env::lock::{Mutex, RwLock, rank};
+use crate::env::{Disk, File};
 
 /// The most bytes that are written at once.
 const WRITE_BYTES: usize = 1 << 20;
@@ -90,6 +91,8 @@ impl std::fmt::Debug for Alarm {
 #[derive(Debug)]
 pub(super) struct Pager {
     file: Arc<dyn File>,
+    /// The keys of an encrypted file.
+    keyring: Option<Arc<Keyring>>,
     path: PathBuf,
     cache: PageCache,
     store: u32,
@@ -119,11 +122,17 @@ pub(super) struct Pager {
 }
 
 impl Pager {
-    pub(super) fn new(file: Arc<dyn File>, path: &Path, cache: PageCache) -> Pager {
+    pub(super) fn new(
+        disk: &dyn Disk,
+        file: Arc<dyn File>,
+        path: &Path,
+        cache: PageCache,
+    ) -> Pager {
         // If the length is unknown, the file counts as one that need not grow.
         let end = AtomicU64::new(file.len().unwrap_or(u64::MAX));
         Pager {
             file,
+            keyring: disk.keyring().cloned(),
             path: path.to_owned(),
             store: cache.add_store(),
             cache,
@@ -150,6 +159,15 @@ impl Pager {
 
     pub(super) fn file(&self) -> &dyn File {
         &*self.file
+    }
+
+    pub(super) fn keyring(&self) -> Option<&Keyring> {
+        self.keyring.as_deref()
+    }
+
+    /// The sectors of its longest image.
+    pub(super) fn place_sectors(&self) -> u64 {
+        image::most_sectors(self.keyring())
     }
 
     pub(super) fn cache(&self) -> &PageCache {
@@ -524,7 +542,7 @@ impl Pager {
 
     /// Returns the image of a sealed page; `None` in version 1.
     fn image_of(&self, page: &Page) -> Option<Vec<u8>> {
-        self.is_compressed().then(|| image::of(page))
+        self.is_compressed().then(|| image::of(page, self.keyring()))
     }
 
     /// Makes everything that was written durable.
@@ -572,8 +590,9 @@ mod tests {
         let headroom = Arc::new(Headroom::new(&Env::simulated(1, measured), Path::new("/")));
         let (own, other) = (Arc::new(FileRoom::new(&headroom)), FileRoom::new(&headroom));
         let path = Path::new("/pages");
-        let file = SimDisk::new().open(path, OpenMode::Create).unwrap();
-        let pager = Pager::new(file, path, PageCache::new(1 << 20));
+        let disk = SimDisk::new();
+        let file = disk.open(path, OpenMode::Create).unwrap();
+        let pager = Pager::new(&disk, file, path, PageCache::new(1 << 20));
         pager.grow_into(&own);
 
         assert!(own.secure(pager.missing_bytes(60, 0)));
@@ -594,8 +613,9 @@ mod tests {
     #[test]
     fn an_old_image_does_not_replace_a_newer_page() {
         let path = Path::new("/pages");
-        let file = SimDisk::new().open(path, OpenMode::Create).unwrap();
-        let pager = Pager::new(file, path, PageCache::new(1 << 20));
+        let disk = SimDisk::new();
+        let file = disk.open(path, OpenMode::Create).unwrap();
+        let pager = Pager::new(&disk, file, path, PageCache::new(1 << 20));
         let place = PageId(5);
         pager.create(place, Arc::new(Page::leaf(1)), 1);
 

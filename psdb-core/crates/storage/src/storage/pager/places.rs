@@ -60,7 +60,12 @@ impl Pager {
         holes.into_iter().try_for_each(|offset| self.write_bytes(&[0; PAGE_BYTES], offset))?;
 
         let pages = Occupied { slot: 0, generation: 0, used: kept, map: None };
-        let mut map = PageMap::new(self.file_bytes()? / SECTOR_BYTES as u64, pages, None);
+        let mut map = PageMap::new(
+            self.file_bytes()? / SECTOR_BYTES as u64,
+            self.place_sectors(),
+            pages,
+            None,
+        );
         for id in kept.iter() {
             if self.is_dirty_since(id, None) {
                 map.release(id);
@@ -103,7 +108,8 @@ impl Pager {
         pointer: Pointer,
     ) -> Result<Page, StorageError> {
         let image = self.read_image(extent, pointer.id)?;
-        let page = image::expand(image).and_then(|bytes| Page::decode(bytes, pointer));
+        let page =
+            image::expand(image, self.keyring()).and_then(|bytes| Page::decode(bytes, pointer));
         page.map_err(|reason| StorageError::corrupt(&self.path, extent.offset(), reason))
     }
 
@@ -138,12 +144,19 @@ impl Pager {
         let read = || {
             let image = self.read_image(extent, id)?;
             let corrupt = |reason| StorageError::corrupt(&self.path, extent.offset(), reason);
-            let bytes = image::expand(&image[..]).map_err(corrupt)?;
+            let bytes = image::expand(image.clone(), self.keyring()).map_err(corrupt)?;
             let pointer = Pointer { id, ..Pointer::in_header(&bytes) };
             let page = Page::decode(bytes, pointer).map_err(corrupt)?;
-            Ok(if extent.is_outdated() { image::of(&page) } else { image })
+            let is_outdated = extent.is_outdated() || image::has_old_key(&image, self.keyring());
+            Ok(if is_outdated { image::of(&page, self.keyring()) } else { image })
         };
         read().or_else(|_: StorageError| read())
+    }
+
+    /// Whether the image in `extent` has an earlier key, or cannot be read.
+    pub(in crate::storage) fn has_old_key(&self, extent: Extent, id: PageId) -> bool {
+        let first = self.read_image(Extent::new(extent.start(), 1), id).ok();
+        first.is_none_or(|first| image::has_old_key(&first, self.keyring()))
     }
 
     /// Writes a copy of a clean page's image. `checkpoint` is the last one that was begun.
@@ -159,12 +172,11 @@ impl Pager {
         Ok(())
     }
 
-    /// Writes a page of the map itself. Each start reads it, so a small gain is not worth LZ4.
+    /// Writes a page of the map itself.
     pub(in crate::storage) fn write_unmapped(&self, page: &Page) -> Result<Extent, StorageError> {
-        let image = image::of(page);
-        let image = if image.len() > PAGE_BYTES / 2 { page.bytes() } else { &image };
+        let image = image::of_frequent(page, self.keyring());
         let _write_guard = self.write_lock.lock();
-        Ok(self.write_to_places(&[(PageId(0), image)])?[0])
+        Ok(self.write_to_places(&[(PageId(0), &image)])?[0])
     }
 
     /// Writes the bytes of pages, and enters them in the map. The caller holds `write_lock`.

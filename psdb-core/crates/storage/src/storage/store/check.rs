@@ -122,7 +122,7 @@ impl Store {
         let file = disk.open(path, OpenMode::Read);
         let file = file.map_err(|error| StorageError::io("open", path, error))?;
         // The two checkpoints can have the same page in different places.
-        let pager = || Pager::new(Arc::clone(&file), path, PageCache::new(CHECK_CACHE_BYTES));
+        let pager = || Pager::new(disk, Arc::clone(&file), path, PageCache::new(CHECK_CACHE_BYTES));
         let (found, damage) = load_all(&pager())?;
 
         let mut report = StoreReport::default();

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::insert::Step;
-use super::relocate::Relocation;
+use super::relocate::{Purpose, Relocation};
 use super::value::{chain_pages, read_chain};
 use super::{Root, Shared, Store};
 use crate::storage::StorageError;
@@ -84,10 +84,13 @@ impl Compaction {
     /// Whether it lets the file grow until checkpoints have freed the old places.
     #[doc(hidden)]
     pub fn grows(&self) -> bool {
-        matches!(
-            self.goal,
-            Goal::Pack { .. } | Goal::Relocate(Relocation { is_rewriting: true, .. })
-        )
+        self.is_packing() || matches!(&self.goal, Goal::Relocate(walk) if walk.rises())
+    }
+
+    /// Whether it moves images, and has passed all of them.
+    #[doc(hidden)]
+    pub fn has_passed_all(&self) -> bool {
+        matches!(&self.goal, Goal::Relocate(walk) if walk.is_complete())
     }
 
     fn new(goal: Goal) -> Compaction {
@@ -238,9 +241,20 @@ impl Store {
     /// The file grows as with [`Store::begin_packing`]. `None` in a file of version 1.
     #[doc(hidden)]
     pub fn begin_rewriting(&self) -> Option<Compaction> {
-        self.shared
-            .pager
-            .with_map(|map| Compaction::new(Goal::Relocate(Relocation::rewriting(map))))
+        self.begin_rising(Purpose::Rewriting)
+    }
+
+    /// As [`Store::begin_rewriting`], for the images that have an earlier key. With one checkpoint
+    /// before the walk and two after it, no checkpoint needs such a key any more.
+    #[doc(hidden)]
+    pub fn begin_rekeying(&self) -> Option<Compaction> {
+        self.shared.pager.change_map(PageMap::renew_copies);
+        self.begin_rising(Purpose::Rekeying)
+    }
+
+    fn begin_rising(&self, purpose: Purpose) -> Option<Compaction> {
+        let walk = self.shared.pager.with_map(|map| Relocation::rising(map, purpose))?;
+        Some(Compaction::new(Goal::Relocate(walk)))
     }
 
     /// Begins a walk that packs neighbouring leaves wherever that frees one in `one_in` of them.

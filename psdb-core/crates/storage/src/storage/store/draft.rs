@@ -69,8 +69,8 @@ impl Store {
         let file = disk.open(part, OpenMode::Create).map_err(failed)?;
         let draft = Draft { disk: disk.clone(), part: part.to_owned(), path: path.to_owned() };
 
-        let written = write_empty(&*file).map_err(failed);
-        let store = written.and_then(|()| Store::newest(Pager::new(file, path, cache)));
+        let written = write_empty(&**disk, &file, part);
+        let store = written.and_then(|()| Store::newest(Pager::new(&**disk, file, path, cache)));
         Ok((store.inspect_err(|_| draft.abandon())?, draft))
     }
 }

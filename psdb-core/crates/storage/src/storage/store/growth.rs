@@ -15,11 +15,11 @@
 use std::sync::Arc;
 
 use super::Store;
+use crate::storage::FileRoom;
 use crate::storage::checkpoint::Mirror;
 use crate::storage::freelist::PageSet;
-use crate::storage::page::image::PAGE_SECTORS;
+use crate::storage::page::image::{PAGE_SECTORS, SECTOR_BYTES};
 use crate::storage::page_map::PageMap;
-use crate::storage::{FileRoom, PAGE_BYTES};
 
 /// The pages of a file, counted by what their places can be used for.
 #[derive(Clone, Copy, Debug, Default)]
@@ -94,7 +94,7 @@ impl Store {
                 whole_pages -= 1;
             }
         }
-        most_bytes.min(bytes + whole_pages * PAGE_BYTES as u64)
+        most_bytes.min(bytes + whole_pages * pager.place_sectors() * SECTOR_BYTES as u64)
     }
 
     /// Returns the room that written pages have not needed, because they were compressed.

@@ -42,7 +42,7 @@ use crate::storage::checkpoint::Progress;
 use crate::storage::freelist::{Freelist, PageSet};
 use crate::storage::page::image::SECTOR_BYTES;
 use crate::storage::page::{Kind, PAGE_BYTES, Page, PageId, Pointer};
-use crate::storage::page_map::{Occupied, PageMap, StoredMap};
+use crate::storage::page_map::{MapCopy, Occupied, PageMap, StoredMap};
 use crate::storage::pager::{PageCache, Pager};
 use crate::storage::superblock::{self, Chain, Superblock};
 
@@ -119,7 +119,7 @@ impl Store {
     ) -> Result<(Store, Opened), StorageError> {
         let open = || Store::open_existing(disk, path, cache.clone(), notes_name_states);
         if !disk.exists(path) {
-            create(disk, path).map_err(|error| StorageError::io("create", path, error))?;
+            create(disk, path)?;
             let (store, opened) = open()?;
             return Ok((store, Opened { is_new: true, ..opened }));
         }
@@ -131,7 +131,7 @@ impl Store {
 
         // The file has no checkpoint yet, and its name may not be durable: make it again.
         drop(store);
-        create(disk, path).map_err(|error| StorageError::io("create", path, error))?;
+        create(disk, path)?;
         open()
     }
 
@@ -148,7 +148,7 @@ impl Store {
     ) -> Result<Snapshot, StorageError> {
         let file = disk.open(path, OpenMode::Read);
         let file = file.map_err(|error| StorageError::io("open", path, error))?;
-        Ok(Store::newest(Pager::new(file, path, cache))?.snapshot())
+        Ok(Store::newest(Pager::new(disk, file, path, cache))?.snapshot())
     }
 
     /// Refuses the page file at `path` if only newer builds read it. Both superblocks are checked:
@@ -167,7 +167,7 @@ impl Store {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 read => {
                     read.map_err(|error| StorageError::io("read", path, error))?;
-                    superblock::check_version(&bytes, path)?;
+                    superblock::check_version(&bytes, path, disk.keyring().is_some())?;
                 }
             }
         }
@@ -179,7 +179,7 @@ impl Store {
     #[doc(hidden)]
     pub fn reach(disk: &dyn Disk, path: &Path) -> Option<(Bytes, u64)> {
         let pager =
-            Pager::new(disk.open(path, OpenMode::Read).ok()?, path, PageCache::new(1 << 20));
+            Pager::new(disk, disk.open(path, OpenMode::Read).ok()?, path, PageCache::new(1 << 20));
         let (first, second) = (read_superblock(&pager, 0).ok()?, read_superblock(&pager, 1).ok()?);
         let end = first.end_bytes().max(second.end_bytes());
         Some((if first.generation < second.generation { first.note } else { second.note }, end))
@@ -194,7 +194,7 @@ impl Store {
     ) -> Result<(Store, Opened), StorageError> {
         let file = disk.open(path, OpenMode::Write);
         let file = file.map_err(|error| StorageError::io("open", path, error))?;
-        let pager = Pager::new(file, path, cache);
+        let pager = Pager::new(disk, file, path, cache);
 
         let (mut found, mut damage) = load_all(&pager)?;
         let newest_generation = found.iter().map(|(superblock, _)| superblock.generation).max();
@@ -253,7 +253,9 @@ impl Store {
         older: Option<Loaded>,
     ) -> Result<Store, StorageError> {
         let end = pager.file_bytes()? / SECTOR_BYTES as u64;
-        let map = || PageMap::new(end, newest.occupied(), older.as_ref().map(Loaded::occupied));
+        let place = pager.place_sectors();
+        let map =
+            || PageMap::new(end, place, newest.occupied(), older.as_ref().map(Loaded::occupied));
         pager.use_map(newest.map.is_some().then(map));
 
         let Loaded { superblock, catalog, used, lists, .. } = newest;
@@ -334,7 +336,8 @@ pub(super) fn read_superblock(pager: &Pager, slot: usize) -> Result<Superblock, 
 
     match pager.file().read_exact_at(&mut bytes, offset) {
         Ok(()) => {
-            superblock::check_version(&bytes, pager.path())?;
+            superblock::check_version(&bytes, pager.path(), pager.keyring().is_some())?;
+            let bytes = superblock::decrypt(bytes, pager.keyring()).map_err(corrupt)?;
             Superblock::decode(&bytes, slot).map_err(corrupt)
         }
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -387,14 +390,15 @@ pub(super) fn load_chain(
 }
 
 /// Makes a page file without trees, durably.
-fn create(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+fn create(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+    let failed = |error| StorageError::io("create", path, error);
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
-    let file = disk.open(Path::new(&part), OpenMode::Create)?;
-    write_empty(&*file)?;
-    file.sync()?;
-    disk.rename(Path::new(&part), path)?;
-    disk.sync_dir(parent_of(path))
+    let file = disk.open(Path::new(&part), OpenMode::Create).map_err(failed)?;
+    write_empty(disk, &file, path)?;
+    file.sync().map_err(failed)?;
+    disk.rename(Path::new(&part), path).map_err(failed)?;
+    disk.sync_dir(parent_of(path)).map_err(failed)
 }
 
 /// The directory of `path`; the current one for a bare name.
@@ -403,28 +407,40 @@ pub(super) fn parent_of(path: &Path) -> &Path {
 }
 
 /// Writes the content of a page file without trees. Both superblocks lead to the same two lists.
-pub(super) fn write_empty(file: &dyn File) -> io::Result<()> {
+///
+/// It has version 1, unless it is encrypted: then no earlier release has to read it.
+pub(super) fn write_empty(
+    disk: &dyn Disk,
+    file: &Arc<dyn File>,
+    path: &Path,
+) -> Result<(), StorageError> {
+    let pager = Pager::new(disk, file.clone(), path, PageCache::new(0));
+    if pager.keyring().is_some() {
+        pager.begin_compressing(&PageSet::default(), &PageSet::default())?;
+    }
+
     let catalog_page = PageId(2);
     let used_page = PageId(3);
     let page_count = 4;
     let used = PageSet::from_iter([catalog_page, used_page]);
-
-    let catalog = write_list(file, catalog_page, &catalog::encode(&Catalog::new()))?;
-    let used_pages = write_list(file, used_page, &used.encode(page_count))?;
+    let catalog = write_list(&pager, catalog_page, &catalog::encode(&Catalog::new()))?;
+    let used_pages = write_list(&pager, used_page, &used.encode(page_count))?;
+    let map = MapCopy::write(&pager, 0, page_count)?.map(|(root, _)| root);
 
     for (slot, generation) in [(0, EMPTY_GENERATION - 1), (1, EMPTY_GENERATION)] {
         let note = Bytes::new();
         let superblock =
-            Superblock { slot, generation, page_count, catalog, used_pages, note, map: None };
-        file.write_at(&superblock.encode(), superblock::offset(slot))?;
+            Superblock { slot, generation, page_count, catalog, used_pages, note, map };
+        let bytes = superblock::encrypt(superblock.encode(), pager.keyring());
+        pager.write_bytes(&bytes, superblock::offset(slot))?;
     }
     Ok(())
 }
 
-fn write_list(file: &dyn File, id: PageId, content: &[u8]) -> io::Result<Chain> {
+fn write_list(pager: &Pager, id: PageId, content: &[u8]) -> Result<Chain, StorageError> {
     let mut page = Page::overflow(1, content, None);
     let checksum = Some(page.seal(id));
-    file.write_at(page.bytes(), id.offset())?;
+    pager.write_list(id, &page, false)?;
     let head = Pointer { id, generation: 1, checksum };
     Ok(Chain { head, length: content.len() as u32 })
 }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | lowering | down from the end of the file | each image that fits in before its place |
 //! | rewriting | up from its beginning | pages of version 1, and images between many fragments |
+//! | rekeying | up from its beginning | the images that have an earlier key |
 //!
 //! Only the page map changes. So snapshots do not keep the old places, and no page gets dirty.
 //!
@@ -25,10 +26,18 @@ const REGION_SECTORS: u64 = 1 << 16;
 /// Rewriting judges the fragments between this many neighbouring images together.
 const WINDOW_IMAGES: usize = 64;
 
+/// Which images a walk takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Purpose {
+    Lowering,
+    Rewriting,
+    Rekeying,
+}
+
 /// The state of a walk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Relocation {
-    pub(super) is_rewriting: bool,
+    purpose: Purpose,
     /// The sectors that it has not passed yet.
     left: Range<u64>,
     /// The images that it takes next, the first one last.
@@ -40,17 +49,26 @@ impl Relocation {
     /// Takes the images behind the place where the file could end.
     pub(super) fn lowering(map: &PageMap) -> Relocation {
         let left = map.sectors.taken()..map.sectors.end();
-        Relocation { is_rewriting: false, left, next: Vec::new() }
+        Relocation { purpose: Purpose::Lowering, left, next: Vec::new() }
     }
 
-    pub(super) fn rewriting(map: &PageMap) -> Relocation {
-        Relocation { is_rewriting: true, left: 0..map.sectors.end(), next: Vec::new() }
+    pub(super) fn rising(map: &PageMap, purpose: Purpose) -> Relocation {
+        Relocation { purpose, left: 0..map.sectors.end(), next: Vec::new() }
+    }
+
+    /// Whether it goes up, and may put an image behind its old place.
+    pub(super) fn rises(&self) -> bool {
+        self.purpose != Purpose::Lowering
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.left.is_empty()
     }
 
     /// Finds the images of the next region, or passes that region if it has none to move.
     fn plan(&mut self, map: &PageMap) {
         let Range { start, end } = self.left;
-        let region = if self.is_rewriting {
+        let region = if self.rises() {
             start..end.min(start.saturating_add(REGION_SECTORS))
         } else {
             start.max(end.saturating_sub(REGION_SECTORS))..end
@@ -58,13 +76,14 @@ impl Relocation {
         let mut images = map.images_in(&region);
         images.sort_unstable();
 
-        if self.is_rewriting {
+        if self.rises() {
             for window in images.chunks(WINDOW_IMAGES).rev() {
                 let span = window[0].0.start()..window[window.len() - 1].0.sectors().end;
-                let is_loose =
-                    map.sectors.fragments(span.clone()) * USUAL_FRAGMENTS > span.end - span.start;
+                let takes_all = self.purpose == Purpose::Rekeying
+                    || map.sectors.fragments(span.clone()) * USUAL_FRAGMENTS
+                        > span.end - span.start;
                 self.next
-                    .extend(window.iter().rev().filter(|(at, _)| is_loose || at.is_outdated()));
+                    .extend(window.iter().rev().filter(|(at, _)| takes_all || at.is_outdated()));
             }
         } else {
             self.next = images;
@@ -75,7 +94,7 @@ impl Relocation {
     }
 
     fn pass(&mut self, sectors: Range<u64>) {
-        if self.is_rewriting {
+        if self.rises() {
             self.left.start = sectors.end;
         } else {
             self.left.end = sectors.start;
@@ -93,7 +112,11 @@ impl Store {
         self.begin_write()?;
         if walk.next.is_empty() {
             let plan = |map: &PageMap| walk.plan(map);
-            return Ok(self.shared.pager.with_map(plan).is_some() && !walk.left.is_empty());
+            let is_mapped = self.shared.pager.with_map(plan).is_some();
+            // A saved walk has no plan, so a step that only plans would be no progress.
+            if walk.next.is_empty() {
+                return Ok(is_mapped && !walk.left.is_empty());
+            }
         }
 
         let sizes = [pages.min(walk.next.len()), 1];
@@ -101,21 +124,30 @@ impl Store {
             return Ok(false);
         };
         for (extent, id) in walk.next.split_off(walk.next.len() - pages).into_iter().rev() {
-            self.relocate(extent, id, walk.is_rewriting)?;
+            self.relocate(extent, id, walk.purpose)?;
             walk.pass(extent.sectors());
         }
         Ok(true)
     }
 
-    fn relocate(&mut self, extent: Extent, id: PageId, may_rise: bool) -> Result<(), StorageError> {
+    fn relocate(
+        &mut self,
+        extent: Extent,
+        id: PageId,
+        purpose: Purpose,
+    ) -> Result<(), StorageError> {
         let pager = &self.shared.pager;
         let can_move = |map: &PageMap| {
             map.get(id) == Some(extent)
-                && (may_rise || map.sectors.lowest(extent.count()) < extent.start())
+                && (purpose != Purpose::Lowering
+                    || map.sectors.lowest(extent.count()) < extent.start())
         };
         // Dirty pages and lists get new places with the next checkpoint.
         let is_settled = !pager.is_dirty_since(id, None) && !self.lists.contains(&id);
         if !is_settled || pager.with_map(can_move) != Some(true) {
+            return Ok(());
+        }
+        if purpose == Purpose::Rekeying && !pager.has_old_key(extent, id) {
             return Ok(());
         }
 

@@ -104,7 +104,7 @@ impl Store {
 fn open_pager(disk: &dyn Disk, path: &Path, mode: OpenMode) -> Result<Pager, StorageError> {
     let file = disk.open(path, mode);
     let file = file.map_err(|error| StorageError::io("open", path, error))?;
-    Ok(Pager::new(file, path, PageCache::new(CHECK_CACHE_BYTES)))
+    Ok(Pager::new(disk, file, path, PageCache::new(CHECK_CACHE_BYTES)))
 }
 
 /// Returns the newest checkpoint whose catalog can be read. The pager then reads its pages.

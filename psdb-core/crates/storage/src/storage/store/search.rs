@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use super::catalog;
 use crate::storage::StorageError;
 use crate::storage::page::image::{self, SECTOR_BYTES};
-use crate::storage::page::{Kind, PAGE_BYTES, Page, Pointer};
+use crate::storage::page::{Kind, Page, Pointer};
 use crate::storage::page_map::{Extent, FIRST_SECTOR, StoredMap};
 use crate::storage::pager::Pager;
 use crate::storage::superblock::Superblock;
@@ -50,12 +50,14 @@ fn all_images(pager: &Pager) -> Result<HashMap<Pointer, Extent>, StorageError> {
     let mut images = HashMap::new();
     for start in FIRST_SECTOR..end / SECTOR_BYTES as u64 {
         let offset = start * SECTOR_BYTES as u64;
-        let mut bytes = vec![0; (end - offset).min(PAGE_BYTES as u64) as usize];
+        let mut bytes =
+            vec![0; (end - offset).min(pager.place_sectors() * SECTOR_BYTES as u64) as usize];
         let read = pager.file().read_exact_at(&mut bytes, offset);
         read.map_err(|error| StorageError::io("read", pager.path(), error))?;
 
-        for length in image::possible_lengths(&bytes) {
-            let Some(Ok(page)) = bytes.get(..length).map(image::expand) else { continue };
+        for length in image::possible_lengths(&bytes, pager.keyring()) {
+            let expand = |image: &[u8]| image::expand(image.to_vec(), pager.keyring());
+            let Some(Ok(page)) = bytes.get(..length).map(expand) else { continue };
             let pointer = Pointer::in_header(&page);
             if Page::decode(page, pointer).is_ok() {
                 images.insert(pointer, Extent::new(start, (length / SECTOR_BYTES) as u64));

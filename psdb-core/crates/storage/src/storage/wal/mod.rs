@@ -47,6 +47,7 @@
 
 mod batch;
 mod damaged_entries;
+mod encryption;
 mod end_mark;
 mod entry_index;
 mod preallocation;
@@ -219,6 +220,11 @@ struct Shared {
 }
 
 impl Shared {
+    /// Returns records as they are stored.
+    fn stored(&self, records: Vec<Record>) -> Vec<Record> {
+        encryption::encrypt_records(&**self.env.disk(), records)
+    }
+
     fn room(&self) -> DiskRoom {
         let written = self.stats.lock().bytes;
         // If the disk is broken, the next write fails.
@@ -371,7 +377,7 @@ impl Wal {
         done: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) {
         let shared = &self.handle.shared;
-        let (mut records, mut done) = (records, Some(Completion::new(done)));
+        let (mut records, mut done) = (shared.stored(records), Some(Completion::new(done)));
         if lending::is_thread_lent() {
             writer::write_here(shared, &mut records, &mut done, None);
         }
@@ -387,10 +393,11 @@ impl Wal {
     #[doc(hidden)]
     pub fn write_at_once(
         &self,
-        mut records: Vec<Record>,
+        records: Vec<Record>,
         meanwhile: &mut dyn FnMut(),
     ) -> Option<Result<(), StorageError>> {
-        writer::write_here(&self.handle.shared, &mut records, &mut None, Some(meanwhile))
+        let shared = &self.handle.shared;
+        writer::write_here(shared, &mut shared.stored(records), &mut None, Some(meanwhile))
     }
 
     /// Whether the last submissions were all for this stream. Then probably no other stream would
@@ -409,7 +416,7 @@ impl Wal {
     /// Those of [`Wal::submit`] for which nothing was queued. If writing them fails, a later
     /// submission gets the error.
     pub fn submit_lazy(&self, records: Vec<Record>) -> Result<(), StorageError> {
-        self.handle.shared.queue.push_lazy(records)
+        self.handle.shared.queue.push_lazy(self.handle.shared.stored(records))
     }
 
     /// Writes `records`, together or not at all, and returns when they are durable.
@@ -420,6 +427,7 @@ impl Wal {
     ///
     /// As for [`Wal::submit`].
     pub async fn write(&self, records: Vec<Record>) -> Result<(), StorageError> {
+        let records = self.handle.shared.stored(records);
         self.complete(|queue, done| queue.push(records, false, done)).await
     }
 

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::batch::{BatchReader, Found};
+use super::encryption;
 use super::entry_index::Place;
 use super::record::{Part, Parts, Record};
 use super::recovery::read_header;
@@ -142,7 +143,7 @@ impl SegmentReader {
                     return if is_first { Err(ReadFailure::Changed(reason)) } else { Ok(entries) };
                 };
                 bytes += payload.len();
-                entries.push((next, payload));
+                entries.push((next, encryption::decrypt(&*self.disk, stream, next, payload)));
                 next += 1;
                 if bytes >= limit {
                     return Ok(entries);
@@ -171,8 +172,9 @@ impl SegmentReader {
         }
     }
 
-    /// Returns the entries `indexes` of a stream, which are live and in the batch at `place`. Only
-    /// the writer calls this: no other task moves entries, so a missing one is damage.
+    /// Returns the entries `indexes` of a stream, which are live and in the batch at `place`, as
+    /// they are stored from now on. Only the writer calls this: no other task moves entries, so a
+    /// missing one is damage.
     pub(super) fn batch_entries(
         &self,
         place: Place,
@@ -192,7 +194,7 @@ impl SegmentReader {
         let entry = |index| {
             let payload = in_batch.get(&index).cloned();
             let payload = payload.ok_or_else(|| corrupt(format!("entry {index} is not there")))?;
-            Ok((index, payload))
+            Ok((index, encryption::renew(&*self.disk, stream, index, payload)))
         };
         indexes.map(entry).collect()
     }

@@ -47,12 +47,12 @@ use super::end_mark::EndMark;
 use super::record::{Part, Parts, Record, encode_checkpoint, repeat_bytes};
 use super::segment::{self, HEADER_BYTES, Segment, SegmentHeader, file_name};
 use super::streams::{Bounds, Live, StreamState, Streams};
-use super::{RecoveredStream, WalOptions, WalReport, WalStats, preallocation};
+use super::{RecoveredStream, WalOptions, WalReport, WalStats, encryption, preallocation};
 use crate::codec::frame;
 use crate::env::{Disk, Env, File, OpenMode};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::storage::LOG_TARGET;
-use crate::storage::StorageError;
+use crate::storage::{StorageError, encrypted_frame};
 use crate::types::{PlantedBug, is_planted};
 
 /// The size of the batches of a log that is made at once.
@@ -165,7 +165,8 @@ fn read_all(
 
     // If a live entry is in no segment, then a segment before the oldest is missing.
     let before_oldest = numbers.first().map_or(1, |oldest| oldest.saturating_sub(1).max(1));
-    let contents = replay.recovered_streams(&dir.join(file_name(before_oldest)))?;
+    let mut contents = replay.recovered_streams(&dir.join(file_name(before_oldest)))?;
+    encryption::decrypt_streams(disk, &mut contents);
     Ok((replay, last, contents))
 }
 
@@ -226,6 +227,7 @@ pub(super) fn make(
     });
     let mut entries = entries.peekable();
     while let Some((stream, index, payload)) = entries.next() {
+        let payload = encryption::encrypt(&**env.disk(), stream, index, payload);
         Record::Append { stream, index, payload }.encode(batch.records());
         if entries.peek().is_none_or(|(_, _, next)| batch.len() + next.len() > MADE_BATCH_BYTES) {
             let bytes;
@@ -500,6 +502,8 @@ impl Replay {
         // Either copy may be damaged.
         let before = entries.get(&index).filter(|before| frame::is_intact(before));
         match before {
+            // A new key gives the same entry other bytes.
+            Some(before) if encrypted_frame::key_of(before).is_some() => {}
             Some(before) if *before != payload && frame::is_intact(&payload) => {
                 return Err(format!(
                     "entry {index} of stream {stream} is repeated with another content"

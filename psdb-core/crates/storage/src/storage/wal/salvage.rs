@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::batch::Chain;
+use super::encryption::decrypt_streams;
 use super::end_mark::EndMark;
 use super::recovery::{Replay, SegmentFile, make};
 use super::segment::{file_name, number_of};
@@ -85,7 +86,10 @@ impl Wal {
         {
             log.note_damage(last, &replay);
         }
-        Ok(SalvagedLog { streams: replay.contents(), segments, ..log })
+        let mut streams = replay.contents();
+        decrypt_streams(disk, &mut streams);
+        decrypt_streams(disk, &mut log.before);
+        Ok(SalvagedLog { streams, segments, ..log })
     }
 
     /// Replaces the log in `dir` by one that holds the streams of `log`. The damaged segments stay,

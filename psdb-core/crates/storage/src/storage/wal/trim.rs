@@ -55,6 +55,23 @@ impl Wal {
         if file_bytes <= needed_bytes || self.room().surplus_bytes() <= needed_bytes {
             return Ok(());
         }
+        self.rewrite().await.map(drop)
+    }
+
+    /// Copies the live entries, with the current key, and removes all present files. Returns
+    /// whether the disk had room for that.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Wal::submit`].
+    #[doc(hidden)]
+    pub async fn rewrite(&self) -> Result<bool, StorageError> {
+        let shared = &self.handle.shared;
+        let stats = self.stats();
+        let live_bytes = shared.streams.lock().live_bytes();
+        if self.room().surplus_bytes() <= live_bytes {
+            return Ok(false);
+        }
 
         // If the whole log was removed or replaced, the files there are not ours to remove.
         self.probe().await?;
@@ -70,7 +87,7 @@ impl Wal {
             let oldest = shared.streams.lock().oldest();
             let progress = Some((oldest, self.stats().repeated));
             if oldest > last || progress == before {
-                return Ok(());
+                return Ok(oldest > last);
             }
             before = progress;
         }
