@@ -142,6 +142,8 @@ pub use world::World;
 
 #[doc(no_inline)]
 pub use client::{ClientOptions, LockGuard};
+#[doc(no_inline)]
+pub use env::EncryptionKey;
 pub use master::Master;
 #[doc(no_inline)]
 pub use sharding::HashRing;

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 use super::node::{ClusterSettings, Node, NodeRole};
 use super::{Cluster, Inner, REPLACE_AFTER, Roster};
 use crate::client::{Client, ClientOptions};
-use crate::env::{Env, SimDisk, SpillLimits, random, wake_order};
+use crate::env::{EncryptionKey, Env, SimDisk, SpillLimits, random, wake_order};
 use crate::raft::{NEWEST_LEVEL, RaftConfig};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::{PageCache, hold_directory};
@@ -57,6 +57,7 @@ pub struct ClusterBuilder {
     /// How long a message takes at most while there is no fault.
     latency: Duration,
     spill_limits: Option<SpillLimits>,
+    key: Option<EncryptionKey>,
 }
 
 impl Default for ClusterBuilder {
@@ -77,6 +78,7 @@ impl Default for ClusterBuilder {
             place: None,
             latency: Duration::ZERO,
             spill_limits: None,
+            key: None,
         }
     }
 }
@@ -166,6 +168,12 @@ impl ClusterBuilder {
         self
     }
 
+    /// Encrypts the directories of all nodes with `key`. Existing ones must have that key.
+    pub fn key(mut self, key: EncryptionKey) -> Self {
+        self.key = Some(key);
+        self
+    }
+
     /// Sets the pause between two scrubs of a page file; 10 minutes by default.
     pub fn scrub_pause(mut self, pause: Duration) -> Self {
         self.scrub_pause = pause;
@@ -200,6 +208,7 @@ impl ClusterBuilder {
                 Some(path) => hold_directory(&self.env(), path).await?,
                 None => self.env(),
             };
+            let env = self.key.iter().cloned().fold(env, Env::with_key);
             self.spill_limits.iter().for_each(|limits| env.set_spill_limits(*limits));
             let settings = self.settings(&env);
             let network = Network::with_latency(env.clone(), self.latency);

@@ -147,6 +147,7 @@ impl Handler for NodeHandler {
                         frame::decode(&message.body),
                         Ok(MasterRequest::GetActivity
                             | MasterRequest::CheckWorker
+                            | MasterRequest::IsEncrypted
                             | MasterRequest::Compact { .. })
                     )
             }

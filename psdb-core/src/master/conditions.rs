@@ -17,7 +17,9 @@ use super::Core;
 use crate::env::Instant;
 use crate::env::wall_clock::{is_wrong, usual};
 use crate::metadata::Metadata;
-use crate::protocol::{Condition, Finding, NodeCheck, NodeProblem, Symptom, WorkerStatus};
+use crate::protocol::{
+    Condition, FilesCheck, Finding, NodeCheck, NodeProblem, Symptom, WorkerStatus,
+};
 use crate::raft::{BASE_LEVEL, LogHome};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::types::NodeId;
@@ -77,18 +79,13 @@ impl Core {
     /// Checks this master for a client that waits for `timeout`.
     pub(super) async fn check(&self, home: &LogHome, timeout: Duration) -> NodeCheck {
         let time = NodeCheck::time_within(timeout);
-        let measured = self.env.timeout(time, self.directory.data_bytes());
-        let (storage, replica, measured) =
+        let measured = FilesCheck::of(&self.directory, time);
+        let (storage, replica, (files, keys)) =
             join3(home.check_storage(time), self.group.check(time), measured).await;
         let full = self.group.is_disk_full().then(disk_full);
-        let problems = storage.into_iter().chain(full).chain(self.repairs.findings());
+        let problems = storage.or(keys).into_iter().chain(full).chain(self.repairs.findings());
         let problems = problems.map(String::from).collect();
-        NodeCheck {
-            name: self.options.name.clone(),
-            replicas: vec![replica],
-            problems,
-            disk_bytes: measured.ok(),
-        }
+        NodeCheck { name: self.options.name.clone(), replicas: vec![replica], problems, files }
     }
 
     /// The problems of all nodes, sorted by node.

@@ -210,6 +210,7 @@ impl Core {
             | MasterRequest::EndHold { .. }
             | MasterRequest::CheckMaster
             | MasterRequest::CheckWorker
+            | MasterRequest::IsEncrypted
             | MasterRequest::Survey { .. }
             | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::GetActivity

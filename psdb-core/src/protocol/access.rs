@@ -429,6 +429,7 @@ impl MasterRequest {
             }
             // The sizes of shards are filtered. The others have no names of users or databases.
             MasterRequest::ListShards
+            | MasterRequest::IsEncrypted
             | MasterRequest::GetPageKey
             | MasterRequest::GetMap
             | MasterRequest::GetLevel

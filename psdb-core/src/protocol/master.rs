@@ -472,6 +472,8 @@ pub enum MasterRequest {
         /// A random number. A request that repeats it waits for the same compaction.
         id: u64,
     },
+    /// Asks a worker whether its directory is encrypted. Release 0.1.2 cannot read it.
+    IsEncrypted,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -539,4 +541,6 @@ pub enum MasterResponse {
     RecoveryDecided(Box<RecoveryDecision>),
     /// The answer to [`MasterRequest::Compact`]; `None` while the compaction goes on.
     Compacted(Option<CompactedWorker>),
+    /// Whether the directory of a worker is encrypted.
+    IsEncrypted(bool),
 }

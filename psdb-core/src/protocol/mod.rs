@@ -74,7 +74,7 @@ pub use master::{
 };
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use node_check::NodeCheck;
-pub(crate) use node_check::ReplicaCheck;
+pub(crate) use node_check::{FilesCheck, ReplicaCheck};
 pub use operation::{Effect, LimitClass, Operation};
 pub use owner::{RequestOwner, UserKey};
 pub use previous::requests::Ownable;

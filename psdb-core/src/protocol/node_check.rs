@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Finding, Symptom};
+use crate::storage::{Directory, StorageError};
 use crate::types::{Address, GroupId};
 
 /// A node's answer to [`super::MasterRequest::CheckMaster`] or
@@ -18,8 +20,38 @@ pub struct NodeCheck {
     pub(crate) replicas: Vec<ReplicaCheck>,
     /// Its problems, each in one sentence.
     pub(crate) problems: Vec<String>,
-    /// The size of its page files and its log; `None` if its disk is too slow to say that.
-    pub(crate) disk_bytes: Option<u64>,
+    /// `None` if its disk is too slow.
+    pub(crate) files: Option<FilesCheck>,
+}
+
+/// What a node finds in its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FilesCheck {
+    /// The size of its page files and its log.
+    pub(crate) bytes: u64,
+    pub(crate) is_encrypted: bool,
+    pub(crate) is_rotating: bool,
+}
+
+impl FilesCheck {
+    /// Checks a directory within `time`. The problem says that its keys are lost.
+    pub(crate) async fn of(
+        directory: &Directory,
+        time: Duration,
+    ) -> (Option<FilesCheck>, Option<Finding>) {
+        let check = async {
+            let rotating = directory.is_rotating().await;
+            let files = FilesCheck {
+                bytes: directory.data_bytes().await,
+                is_encrypted: directory.is_encrypted(),
+                is_rotating: matches!(rotating, Ok(true)),
+            };
+            // A disk that fails has its own problem.
+            let lost = rotating.err().filter(|error| !matches!(error, StorageError::Io { .. }));
+            (Some(files), lost.map(|error| Symptom::KeysLost.finding(format!("({error})"))))
+        };
+        directory.env().timeout(time, check).await.unwrap_or_default()
+    }
 }
 
 /// Whether a replica could stand in for another one now.

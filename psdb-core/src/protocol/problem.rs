@@ -145,6 +145,9 @@ kinds! {
         Storage "storage_failed", "its disk takes no writes":
             "check that disk, and the data directory of the node; if its data is lost, replace the \
              node with one of a new name",
+        KeysLost "keys_lost", "its data keys cannot be read":
+            "put back the file 'data-keys' of its directory, or take a backup now: the node would \
+             not start again",
         RecoveryWaits "recovery_waits", "its recovery of shards waits":
             "remove that cause; until then this worker runs no replica; see docs/recovery.md",
         TooFewReplicas "too_few_replicas", "its shards lack replicas":

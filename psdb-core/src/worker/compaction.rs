@@ -43,6 +43,8 @@ pub(super) struct Order {
 
 /// Runs until the worker stops.
 pub(super) async fn run(core: Arc<Core>) {
+    // A worker without replicas has a log and keys too.
+    core.replicas.home().key_rotation();
     let work = async {
         let _joined = core.has_joined.subscribe().wait_for(|has_joined| *has_joined).await.is_ok();
         let mut orders = core.compactions.subscribe();
@@ -113,6 +115,7 @@ impl Core {
     /// Compacts all replicas, also after one has failed.
     async fn compact_all(&self) -> Result<CompactedWorker> {
         let bytes_before = self.directory.data_bytes().await;
+        let unfinished_rotation = self.finish_rotation().await;
         let mut ends: Vec<_> = self.replicas.unusable().into_values().map(Err).collect();
         for shard in self.replicas.all().into_keys() {
             let Some(replica) = self.replicas.get(shard) else { continue };
@@ -123,10 +126,21 @@ impl Core {
         let hindrance =
             ends.into_iter().try_fold(None, |worst, end| end.map(|it| it.max(worst)))?;
         let note = hindrance.map(|hindrance| note_of(hindrance).to_owned());
+        let note = unfinished_rotation.or(note);
         let bytes_after = self.directory.data_bytes().await;
         let name = self.options.name.clone();
         tracing::info!(worker = %name, bytes_before, bytes_after, ?hindrance, "compacted");
         Ok(CompactedWorker { name, bytes_before, bytes_after, note })
+    }
+
+    /// Finishes the rotation of a key. Returns a note if that is not possible now.
+    async fn finish_rotation(&self) -> Option<String> {
+        let cause = match self.replicas.home().key_rotation()?.finish().await {
+            Ok(true) => return None,
+            Ok(false) => "a full disk, a reader or a damaged replica is in the way".to_owned(),
+            Err(error) => format!("{error}; the node needs the new key in its key file"),
+        };
+        Some(format!("the rotation of its key is not finished: {cause}"))
     }
 
     /// Compacts what has been idle since it had these numbers. Replicas and the log report their

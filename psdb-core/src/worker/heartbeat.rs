@@ -27,8 +27,8 @@ use super::replicas::{Replicas, report_failure};
 use super::survivor::Survivor;
 use crate::env::Instant;
 use crate::protocol::{
-    Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck, Recovery,
-    RecoveryDecision, ShardLoad, Symptom,
+    Condition, FilesCheck, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck,
+    Recovery, RecoveryDecision, ShardLoad, Symptom,
 };
 use crate::raft::{Group, NEWEST_LEVEL};
 use crate::shard::Shard;
@@ -296,10 +296,11 @@ impl Core {
     /// Checks this worker for a client that waits for `timeout`.
     pub(super) async fn check(&self, timeout: Duration) -> NodeCheck {
         let time = NodeCheck::time_within(timeout);
-        let measured = self.env.timeout(time, self.directory.data_bytes());
-        let ((storage, replicas), measured) = join(self.replicas.check(time), measured).await;
-        let problems = storage.map(String::from).into_iter().chain(self.problems()).collect();
-        NodeCheck { name: self.options.name.clone(), replicas, problems, disk_bytes: measured.ok() }
+        let measured = FilesCheck::of(&self.directory, time);
+        let ((storage, replicas), (files, keys)) = join(self.replicas.check(time), measured).await;
+        let problems =
+            storage.or(keys).map(String::from).into_iter().chain(self.problems()).collect();
+        NodeCheck { name: self.options.name.clone(), replicas, problems, files }
     }
 
     /// What this worker tells the masters about itself.

@@ -493,6 +493,9 @@ impl Core {
             Ok(MasterRequest::CheckWorker) => {
                 Ok(MasterResponse::Checked(Box::new(self.check(message.timeout).await)))
             }
+            Ok(MasterRequest::IsEncrypted) => {
+                Ok(MasterResponse::IsEncrypted(self.directory.is_encrypted()))
+            }
             Ok(MasterRequest::GetRelease) => {
                 Ok(MasterResponse::Release(NodeRelease::own(&self.options.name)))
             }

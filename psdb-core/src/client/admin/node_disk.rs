@@ -16,6 +16,10 @@ pub struct NodeDisk {
     pub page_bytes: u64,
     /// What these pages take. The compression ratio is `page_bytes` divided by this.
     pub compressed_bytes: u64,
+    /// Whether its directory is encrypted.
+    pub is_encrypted: bool,
+    /// Whether its key was rotated, and not all its data have the new data key yet.
+    pub is_rotating: bool,
 }
 
 impl NodeDisk {
@@ -24,9 +28,10 @@ impl NodeDisk {
     pub(super) fn of<'a>(checks: impl Iterator<Item = &'a NodeCheck>) -> Vec<NodeDisk> {
         let mut disks: SortedMap<&str, NodeDisk> = SortedMap::new();
         for check in checks {
-            let Some(bytes) = check.disk_bytes else { continue };
+            let Some(files) = check.files else { continue };
             let disk = disks.entry(&check.name).or_default();
-            (disk.name, disk.bytes) = (check.name.clone(), bytes);
+            (disk.name, disk.bytes) = (check.name.clone(), files.bytes);
+            (disk.is_encrypted, disk.is_rotating) = (files.is_encrypted, files.is_rotating);
             for replica in &check.replicas {
                 disk.page_bytes += replica.page_bytes;
                 disk.compressed_bytes += replica.compressed_bytes;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use super::SnapshotMeta;
 use crate::codec::frame;
-use crate::env::{Disk, File, OpenMode};
+use crate::env::{Disk, Env, File};
 use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError};
 use crate::types::GroupId;
@@ -141,12 +141,12 @@ pub(crate) fn remove_leftovers(disk: &dyn Disk, dir: &Path, group: GroupId) -> i
 /// Writes a snapshot to `path`. `body` writes its body. The file is not synced, since a restart
 /// removes it.
 pub(crate) fn write(
-    disk: &dyn Disk,
+    env: &Env,
     path: &Path,
     meta: &SnapshotMeta,
     body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<SnapshotFile> {
-    let file = disk.open(path, OpenMode::Create)?;
+    let file = env.create_private_file(path)?;
     let mut sink = Sink::new(file.clone());
 
     let meta = frame::encode(meta);

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 
+use futures_util::future::select;
+
 use super::pieces::Collector;
 use super::reads::barrier::ReadBarrier;
 use super::space::DiskSpaceTask;
@@ -193,7 +195,14 @@ fn run(
     let purges = links.retention.start(raft.clone(), log.clone(), applier.snapshots());
     let checkpoints = env.spawn(checkpoint_when_due(applier.clone(), raft.clone()));
     let compactor = Compactor::new(applier.clone());
-    let compactions = env.spawn(compactor.clone().run(raft.clone()));
+    let compactions = compactor.clone().run(raft.clone());
+    let compactions = match home.key_rotation() {
+        Some(rotation) => {
+            let renewals = rotation.serve(group, compactor.clone());
+            env.spawn(async { drop(select(Box::pin(compactions), Box::pin(renewals)).await) })
+        }
+        None => env.spawn(compactions),
+    };
 
     // Reports of the other members.
     let peer_statuses = PeerStatuses::default();

@@ -32,6 +32,7 @@
 //!
 //! **See also:** `master` and `worker`, which decide what groups a node has.
 
+mod key_rotation;
 pub(super) mod log_damage;
 mod log_scrub;
 pub(super) mod repairs;
@@ -50,6 +51,7 @@ use crate::raft::state::raft_state::{RaftState, applied_of};
 use crate::raft::state::replica::ReplicaPlace;
 use crate::raft::state::state_machine::StateError;
 use crate::transport::Transport;
+use key_rotation::KeyRotation;
 use log_damage::{LOST_REPLICAS_NOTE, damaged_entries, has_lost_vote, replace_if_safe};
 use repairs::Repairs;
 use std::collections::BTreeMap;
@@ -93,6 +95,7 @@ pub struct LogHome {
     /// Whether the directory has the note [`LOST_REPLICAS_NOTE`].
     has_lost_replicas: Arc<AtomicBool>,
     log_scrub: Arc<OnceLock<Task<()>>>,
+    key_rotation: Arc<OnceLock<(Arc<KeyRotation>, Task<()>)>>,
     is_solo: bool,
 }
 
@@ -182,6 +185,7 @@ impl LogHome {
             addresses: Addresses::default(),
             repairs: Repairs::default(),
             log_scrub: Arc::default(),
+            key_rotation: Arc::default(),
             is_solo: false,
             has_lost_replicas: Arc::new(env.disk().exists(&dir.join(LOST_REPLICAS_NOTE)).into()),
         };

@@ -37,7 +37,7 @@ use tokio::sync::Mutex;
 
 use super::Link;
 use super::message::{Chunk, ChunkReply, RaftReply, RaftRequest};
-use crate::env::{File, OpenMode};
+use crate::env::File;
 use crate::raft::engine::snapshot_file::{SnapshotBody, SnapshotFile, Temporary};
 use crate::raft::engine::{Engine, Raft, Snapshot, SnapshotMeta, Vote, snapshot_file};
 use crate::raft::state::replica::ReplicaPlace;
@@ -120,7 +120,7 @@ pub(crate) async fn write_file(
     let meta = snapshot.meta.clone();
     let path = place.part(&format!("{transfer:016x}.sending"));
     let temporary = Temporary { disk: place.env.disk().clone(), path };
-    let dir = place.dir.clone();
+    let (env, dir) = (place.env.clone(), place.dir.clone());
     let work = move || {
         let (_, stored_bytes) = trees.page_bytes();
         // A page file that is not at least half used is compacted.
@@ -129,7 +129,7 @@ pub(crate) async fn write_file(
         }
         let body =
             |sink: &mut dyn io::Write| tree_stream::save(&trees, sink).map_err(io::Error::other);
-        let file = snapshot_file::write(&*temporary.disk, &temporary.path, &meta, body)?;
+        let file = snapshot_file::write(&env, &temporary.path, &meta, body)?;
         Ok(Outgoing { file, _temporary: Some(temporary) })
     };
     place.env.blocking(work).await
@@ -291,9 +291,9 @@ impl Receiver {
     async fn begin_transfer(&self, chunk: &Chunk) -> io::Result<Incoming> {
         let name = format!("g{}-{:016x}.part", self.place.group.0, chunk.transfer);
         let path = self.place.dir.join(name);
-        let disk = self.place.env.disk().clone();
+        let env = self.place.env.clone();
         let path_to_open = path.clone();
-        let opened = self.place.env.blocking(move || disk.open(&path_to_open, OpenMode::Create));
+        let opened = self.place.env.blocking(move || env.create_private_file(&path_to_open));
         Ok(Incoming {
             transfer: chunk.transfer,
             total: chunk.total,

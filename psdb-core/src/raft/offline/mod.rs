@@ -108,7 +108,8 @@ impl Offline {
     }
 
     /// Returns the environment that holds the directory.
-    pub(crate) fn env(&self) -> &Env {
+    #[doc(hidden)]
+    pub fn env(&self) -> &Env {
         &self.env
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
 use super::health::{Peer, sources};
-use crate::env::{OpenMode, Task};
+use crate::env::Task;
 use crate::raft::engine::Snapshot;
 use crate::raft::engine::snapshot_file::{SnapshotBody, SnapshotFile, Temporary};
 use crate::raft::network::message::{Fetch, Fetched, RaftReply, RaftRequest};
@@ -198,8 +198,8 @@ impl Fetcher<'_> {
 
     async fn receive(&self, link: &Link, first: Fetch, to: &Temporary) -> Attempt<SnapshotFile> {
         let env = &self.links.env;
-        let (disk, path) = (to.disk.clone(), to.path.clone());
-        let file = env.blocking(move || disk.open(&path, OpenMode::Create)).await.map_err(text)?;
+        let (own, path) = (env.clone(), to.path.clone());
+        let file = env.blocking(move || own.create_private_file(&path)).await.map_err(text)?;
         let claim = self.wal.claim_room();
         let (mut offset, mut failures) = (0, 0);
         loop {

@@ -187,6 +187,25 @@ impl Compactor {
         }
     }
 
+    /// Encrypts all pages with the current key. Returns whether nothing has hindered that.
+    pub(crate) async fn renew_key(&self) -> bool {
+        let _turn = self.turn.lock().await;
+        let applier = &self.applier;
+        let renewed = async {
+            applier.checkpoint_again(1).await?;
+            let walk = applier.move_pages(|trees| Ok(trees.begin_rekeying())).await?.flatten();
+            let Some(walk) = walk.filter(|_| !applier.waits_for_room()) else {
+                return Ok(false);
+            };
+            let (_, has_passed_all) = self.take_steps(walk).await?;
+            applier.checkpoint_again(2).await?;
+            let is_complete = has_passed_all && !applier.waits_for_room();
+            self.shrink(IDLE).await?;
+            Ok(is_complete)
+        };
+        renewed.await.inspect_err(|error| _ = applier.note_error(error)).unwrap_or(false)
+    }
+
     /// Compacts the page file as far as possible.
     pub(crate) async fn compact_now(&self) -> Ended {
         let _turn = self.turn.lock().await;
@@ -313,25 +332,36 @@ impl Compactor {
     }
 
     /// Takes the steps of a walk, as long as the replica runs and the disk has room.
-    async fn finish(&self, mut walk: Compaction) -> Ended {
+    async fn finish(&self, walk: Compaction) -> Ended {
+        Ok(self.take_steps(walk).await?.0)
+    }
+
+    /// As [`Compactor::finish`], and also returns [`Compaction::has_passed_all`].
+    async fn take_steps(
+        &self,
+        mut walk: Compaction,
+    ) -> Result<(Option<Hindrance>, bool), StateError> {
         let applier = &self.applier;
         loop {
             match pace(&walk, applier.room(), applier.page_use()) {
                 Pace::Step => {}
                 Pace::GiveBack => {
                     if let Some(hindrance) = self.free_old_places().await? {
-                        return Ok(Some(hindrance));
+                        return Ok((Some(hindrance), false));
                     }
                 }
-                Pace::Stop => return Ok(Some(Hindrance::FullDisk)),
+                Pace::Stop => return Ok((Some(Hindrance::FullDisk), false)),
             }
             let step = move |trees: &mut Store| {
                 Ok((take_step(trees, &mut walk)?, walk, trees.changed_pages()))
             };
-            let Some((true, rest, changed)) = applier.move_pages(step).await? else {
-                return Ok(None);
+            let Some((has_more, rest, changed)) = applier.move_pages(step).await? else {
+                return Ok((None, false));
             };
             walk = rest;
+            if !has_more {
+                return Ok((None, walk.has_passed_all()));
+            }
             if walk.is_relocating() && changed >= UNSYNCED_PAGES {
                 applier.checkpoint_again(1).await?;
             }
