@@ -7,9 +7,11 @@ use std::sync::Arc;
 use super::documents::{DocumentFile, check_file};
 use super::manifest::{Manifest, SavedBackup, SavedBlock};
 use super::record::{corrupt, storage_error};
-use crate::env::{Disk, Env, OpenMode, Sharing};
+use crate::env::encryption::with_keyring;
+use crate::env::{Disk, EncryptionKey, Env, OpenMode, Sharing};
 use crate::sorted::{Sort as _, SortedMap};
-use crate::types::{Error, Result, ShardId};
+use crate::storage::DataKeys;
+use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 
 const LOCK: &str = "lock";
 /// Has the number of the last backup that has written no documents, as text.
@@ -47,8 +49,13 @@ impl BackupDirectory {
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] when it has other files or backups of another cluster,
-    /// [`Error::DirectoryInUse`], [`Error::NewerFormat`], [`Error::Storage`].
-    pub(crate) fn open(disk: Arc<dyn Disk>, path: &Path, cluster: u64) -> Result<BackupDirectory> {
+    /// [`Error::DirectoryInUse`], [`Error::NewerFormat`], [`Error::WrongKey`], [`Error::Storage`].
+    pub(crate) fn open(
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        cluster: u64,
+        key: Option<&EncryptionKey>,
+    ) -> Result<BackupDirectory> {
         let failed = |error: io::Error| storage_error("write to", path, &error);
         disk.create_dir_all(path).map_err(failed)?;
         let names = disk.list(path).map_err(failed)?;
@@ -56,10 +63,19 @@ impl BackupDirectory {
             return refuse(path, &format!("it has other files, such as {foreign}; name a new one"));
         }
 
-        let lock = lock(&*disk, path)?;
+        // Locking writes a file.
+        unlock(disk, path, key)?;
+        let lock = lock(&**disk, path)?;
 
         // Another backup may have been completed before the lock was taken.
         let names = disk.list(path).map_err(failed)?;
+        let keys = DataKeys::of(&**disk, path);
+        let keyring = keys.unlock_or_create(key, names.iter().any(|name| has_data(name)))?;
+        if let Some((key, keyring)) = key.zip(keyring.as_ref()) {
+            keys.adopt(key, keyring)?;
+        }
+        let disk = with_keyring(disk, keyring.filter(|_| !is_planted(PlantedBug::PlainBackup)));
+
         let mut earlier: Vec<u64> = numbers(&names).collect();
         earlier.sort_small();
         let number = earlier.last().map_or(1, |last| last.saturating_add(1));
@@ -132,7 +148,7 @@ impl BackupDirectory {
                 file.sync()?;
             }
             let file = self.disk.open(&unfinished, OpenMode::Create)?;
-            file.write_at(&backup.encode(), 0)?;
+            file.write_at(&backup.encode(&*self.disk, &path), 0)?;
             file.sync()?;
             // The names of the files with documents have to be durable first.
             self.disk.sync_dir(&self.path)?;
@@ -154,6 +170,20 @@ impl Reusable {
 fn is_mostly_unused(file_bytes: u64, blocks: &[SavedBlock]) -> bool {
     let used: u64 = blocks.iter().map(|block| block.totals.bytes).sum();
     used < file_bytes / 4 && file_bytes - used > TOLERATED_UNUSED_BYTES
+}
+
+/// Returns the disk through which a directory is read.
+///
+/// # Errors
+///
+/// [`Error::WrongKey`], [`Error::Corrupt`], [`Error::Storage`].
+pub(crate) fn unlock(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    key: Option<&EncryptionKey>,
+) -> Result<Arc<dyn Disk>> {
+    let has_data = disk.list(path).unwrap_or_default().iter().any(|name| has_data(name));
+    Ok(with_keyring(disk, DataKeys::of(&**disk, path).unlock(key, has_data)?))
 }
 
 /// Keeps other backups and pruning out of a directory.
@@ -260,7 +290,7 @@ pub(super) fn read_manifest(disk: &dyn Disk, directory: &Path, number: u64) -> R
     let path = directory.join(manifest_name(number));
     let file = disk.open(&path, OpenMode::Read);
     let file = file.map_err(|error| storage_error("read", &path, &error))?;
-    let backup = SavedBackup::read(&*file, &path)?;
+    let backup = SavedBackup::read(disk, &*file, &path)?;
     if backup.manifest.number != number {
         return Err(corrupt(&path, 0, &format!("it is backup {}", backup.manifest.number)));
     }
@@ -299,9 +329,13 @@ pub(super) fn numbers(names: &[String]) -> impl Iterator<Item = u64> {
 
 /// Whether a backup's directory can have a file of this name.
 fn is_known(name: &str) -> bool {
+    has_data(name) || name == LOCK || DataKeys::is_own_file(name) || is_of_system(name)
+}
+
+/// Whether a file of this name is a part of a backup.
+fn has_data(name: &str) -> bool {
     let is_ours = [".psdb", UNFINISHED].iter().any(|ending| name.ends_with(ending));
-    let is_file = is_ours && (name.starts_with("backup-") || name.starts_with("documents-"));
-    is_file || name == LOCK || is_of_system(name)
+    is_ours && (name.starts_with("backup-") || name.starts_with("documents-"))
 }
 
 /// Whether a file system or a file manager adds this name to a directory by itself. Some file

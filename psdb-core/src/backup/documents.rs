@@ -54,7 +54,9 @@ impl DocumentFile {
         let mut end = 0;
         let mut found = Vec::new();
         while end < length {
-            let Ok((block, next)) = record::read::<StoredBlock>(&*file, &path, end) else { break };
+            let Ok((block, next)) = record::read::<StoredBlock>(&*disk, &*file, &path, end) else {
+                break;
+            };
             let Some((totals, last)) = totals_of(&block) else { break };
             found.push(SavedBlock { totals, last, backup, shard, offset: end });
             end = next;
@@ -72,6 +74,7 @@ impl DocumentFile {
     /// [`crate::Error::Storage`].
     pub(crate) fn append(&mut self, database: DatabaseId, documents: Vec<Bytes>) -> Result<u64> {
         let record = record::encode(&StoredBlock { database, documents });
+        let record = record::stored(&*self.disk, &self.path, self.end, record);
         let failed = |error: io::Error| storage_error("write", &self.path, &error);
         let file = match &self.file {
             Some(file) => file.clone(),
@@ -114,7 +117,7 @@ impl DocumentFile {
 /// [`crate::Error::Storage`].
 pub(crate) fn read_block(disk: &dyn Disk, path: &Path, saved: &SavedBlock) -> Result<Vec<Bytes>> {
     let file = open(disk, path)?;
-    let (block, _) = record::read::<StoredBlock>(&*file, path, saved.offset)?;
+    let (block, _) = record::read::<StoredBlock>(disk, &*file, path, saved.offset)?;
     check_block(path, &block, saved)?;
     Ok(block.documents)
 }
@@ -131,7 +134,7 @@ pub(super) fn check_file(disk: &dyn Disk, path: &Path, blocks: &[SavedBlock]) ->
     let length = file.len().map_err(|error| storage_error("read", path, &error))?;
     let mut offset = 0;
     while offset < length {
-        let (block, next) = record::read::<StoredBlock>(&*file, path, offset)?;
+        let (block, next) = record::read::<StoredBlock>(disk, &*file, path, offset)?;
         if let Some(saved) = saved.remove(&offset) {
             check_block(path, &block, saved)?;
         }

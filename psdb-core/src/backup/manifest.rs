@@ -22,7 +22,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::record::{self, corrupt, newer};
-use crate::env::File;
+use crate::env::{Disk, File};
 use crate::protocol::{DatabaseTotals, IndexDefinition, SavedUsers, TokenMark};
 use crate::types::{DocumentId, Result, ShardId, Timestamp};
 
@@ -123,7 +123,7 @@ impl Manifest {
 
 impl SavedBackup {
     /// The bytes of its file.
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self, disk: &dyn Disk, path: &Path) -> Vec<u8> {
         let SavedBackup { manifest, is_partial, tokens } = self;
         let databases = manifest.databases.iter().map(|one| item(DATABASE, one));
         let blocks = manifest.blocks.chunks(BLOCKS_PER_ITEM).map(|some| item(BLOCKS, &some));
@@ -137,9 +137,9 @@ impl SavedBackup {
 
         let Manifest { number, cluster, began_at, spread, .. } = *manifest;
         let head = Head { number, cluster, began_at, spread, items: items.len() as u64 };
-        let mut bytes = record::encode(&head).to_vec();
-        for item in &items {
-            bytes.extend_from_slice(item);
+        let mut bytes = Vec::new();
+        for record in [record::encode(&head)].into_iter().chain(items) {
+            bytes.extend_from_slice(&record::stored(disk, path, bytes.len() as u64, record));
         }
         bytes
     }
@@ -150,8 +150,8 @@ impl SavedBackup {
     ///
     /// [`crate::Error::Corrupt`] when any byte is damaged or missing,
     /// [`crate::Error::NewerFormat`] when a newer build has written it.
-    pub(super) fn read(file: &dyn File, path: &Path) -> Result<SavedBackup> {
-        let (head, mut offset) = record::read::<Head>(file, path, 0)?;
+    pub(super) fn read(disk: &dyn Disk, file: &dyn File, path: &Path) -> Result<SavedBackup> {
+        let (head, mut offset) = record::read::<Head>(disk, file, path, 0)?;
         let Head { number, cluster, began_at, spread, items } = head;
         let mut databases = Vec::new();
         let mut users: Option<SavedUsers> = None;
@@ -159,7 +159,7 @@ impl SavedBackup {
         let mut tokens = None;
 
         for _ in 0..items {
-            let (Item { kind, content }, next) = record::read::<Item>(file, path, offset)?;
+            let (Item { kind, content }, next) = record::read::<Item>(disk, file, path, offset)?;
             match kind.as_str() {
                 DATABASE => databases.push(record::decode(&content, path, offset)?),
                 USERS => users = Some(record::decode(&content, path, offset)?),

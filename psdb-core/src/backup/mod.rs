@@ -4,6 +4,7 @@
 //! DIR/backup-000001.psdb             what backup 1 has: databases, and where their documents are
 //! DIR/documents-000001-00003.psdb    documents of shard 3 that backup 1 has written
 //! DIR/backup-000002.psdb             backup 2; most of its documents are in the files of backup 1
+//! DIR/data-keys                      only if it is encrypted: see `storage::data_keys`
 //! DIR/lock                           held while a backup is written, or backups are pruned
 //! ```
 //! A directory can have many backups of one cluster. Each is complete by itself, but a later one
@@ -33,7 +34,9 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use directory::{BackupDirectory, Reusable, check_files, hold, path_of, skipped};
+pub(crate) use directory::{
+    BackupDirectory, Reusable, check_files, hold, path_of, skipped, unlock,
+};
 pub(crate) use documents::{DocumentFile, read_block};
 pub(crate) use manifest::SavedBackup;
 pub use manifest::{Manifest, SavedBlock, SavedDatabase};

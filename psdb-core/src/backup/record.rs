@@ -3,6 +3,7 @@
 //! ```text
 //! | length u32 | crc32 u32 | version u8 | payload |      little-endian
 //! ```
+//! In an encrypted directory each one is in an encrypted frame. Its context is its file and offset.
 
 use std::io;
 use std::path::Path;
@@ -12,8 +13,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec::frame::{self, FrameError};
-use crate::env::File;
 use crate::env::disk::is_full;
+use crate::env::{Disk, File};
+use crate::storage::{StorageError, encrypted_frame};
 use crate::types::{Error, Result};
 
 /// The version of the format that this build writes, and the newest that it reads.
@@ -25,12 +27,22 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
     frame::encode_as(FORMAT, value)
 }
 
+/// Returns a record as it is stored at `offset` of a file.
+pub(super) fn stored(disk: &dyn Disk, path: &Path, offset: u64, record: Bytes) -> Bytes {
+    encrypted_frame::encrypt(disk.keyring().map(AsRef::as_ref), &context(path, offset), record)
+}
+
+fn context(path: &Path, offset: u64) -> Vec<u8> {
+    [path.file_name().unwrap_or_default().as_encoded_bytes(), &offset.to_le_bytes()].concat()
+}
+
 /// Reads the record at `offset` of a file, and returns it with the offset behind it.
 ///
 /// # Errors
 ///
 /// [`Error::Corrupt`] when it is damaged or cut, [`Error::NewerFormat`], [`Error::Storage`].
 pub(super) fn read<T: DeserializeOwned>(
+    disk: &dyn Disk,
     file: &dyn File,
     path: &Path,
     offset: u64,
@@ -50,8 +62,11 @@ pub(super) fn read<T: DeserializeOwned>(
 
     let mut bytes = vec![0; (UNCOUNTED_BYTES + length) as usize];
     file.read_exact_at(&mut bytes, offset).map_err(failed)?;
-    let value = decode(&bytes, path, offset)?;
-    Ok((value, offset + bytes.len() as u64))
+    let next = offset + bytes.len() as u64;
+    let keyring = disk.keyring().map(AsRef::as_ref);
+    let bytes = encrypted_frame::decrypt(keyring, &context(path, offset), bytes.into());
+    let bytes = bytes.ok_or_else(|| corrupt(path, offset, "a record cannot be decrypted"))?;
+    Ok((decode(&bytes, path, offset)?, next))
 }
 
 /// Decodes one record.
@@ -61,6 +76,7 @@ pub(super) fn read<T: DeserializeOwned>(
 /// As [`read`].
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], path: &Path, offset: u64) -> Result<T> {
     frame::decode_as(FORMAT, bytes).map_err(|error| match error {
+        FrameError::Version(frame::ENCRYPTED_VERSION) => StorageError::lost_keys(path).into(),
         FrameError::Version(version) if version > FORMAT => {
             newer(path, &format!("its format has version {version}, this PSDB reads {FORMAT}"))
         }

@@ -20,8 +20,13 @@ use crate::types::{DatabaseId, Error, Timestamp};
 const DIRECTORY: &str = "/backup";
 const MANIFEST: &str = "/backup/backup-000001.psdb";
 
+fn open(disk: &SimDisk) -> Result<BackupDirectory, Error> {
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    BackupDirectory::open(&disk, Path::new(DIRECTORY), 7, None)
+}
+
 fn empty_backup(disk: &SimDisk) -> Vec<u8> {
-    let directory = BackupDirectory::open(Arc::new(disk.clone()), Path::new(DIRECTORY), 7);
+    let directory = open(disk);
     let directory = directory.expect("a new directory");
     let manifest = Manifest {
         number: directory.number(),
@@ -35,7 +40,7 @@ fn empty_backup(disk: &SimDisk) -> Vec<u8> {
     let backup = SavedBackup { manifest, is_partial: false, tokens: None };
     directory.finish(&backup).expect("writes");
     assert_eq!(read(disk, Path::new(DIRECTORY), None), Ok(backup.clone()));
-    backup.encode()
+    backup.encode(&SimDisk::new(), Path::new("/plain"))
 }
 
 fn error_of(disk: &SimDisk, bytes: &[u8]) -> Error {
@@ -63,7 +68,7 @@ fn users_come_back() {
             expires_at: Timestamp(9),
         }],
     };
-    let directory = BackupDirectory::open(Arc::new(disk.clone()), Path::new(DIRECTORY), 7);
+    let directory = open(&disk);
     let directory = directory.expect("it has one backup");
     let empty = read(&disk, Path::new(DIRECTORY), None).expect("reads").manifest;
     let manifest = Manifest { number: directory.number(), users: saved, ..empty };
@@ -87,7 +92,13 @@ fn only_a_backup_with_constraints_has_their_item() {
             deny_full_scan: false,
             totals: DatabaseTotals::empty(DatabaseId(1)),
         }];
-        assert_eq!(backup.encode().windows(11).any(|kind| kind == b"constraints"), has_item);
+        assert_eq!(
+            backup
+                .encode(&SimDisk::new(), Path::new("/plain"))
+                .windows(11)
+                .any(|kind| kind == b"constraints"),
+            has_item
+        );
     }
 }
 
@@ -101,7 +112,7 @@ fn a_newer_format_is_refused() {
     assert!(error.to_string().contains("version 2, this PSDB reads 1"), "{error}");
 
     // It is no damage, so the next backup does not continue without it.
-    let next = BackupDirectory::open(Arc::new(disk), Path::new(DIRECTORY), 7);
+    let next = open(&disk);
     assert_eq!(next.err(), Some(error));
 }
 

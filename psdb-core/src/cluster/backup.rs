@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::Cluster;
 use crate::backup::{self, Manifest, SavedBackup};
 use crate::client::{Backup, BackupProgress, Restore};
-use crate::env::{Disk, Env, RealDisk, TemporaryDirectory};
+use crate::env::{Disk, EncryptionKey, Env, RealDisk, TemporaryDirectory};
 use crate::protocol::SkippedDocuments;
 use crate::types::{Error, Result, Timestamp};
 
@@ -26,6 +26,7 @@ const CACHE_BYTES: u64 = 64 << 20;
 pub struct VerifyBackup {
     directory: PathBuf,
     disk: Arc<dyn Disk>,
+    key: Option<EncryptionKey>,
     number: Option<u64>,
     scratch: Option<PathBuf>,
     checks: Vec<(String, String)>,
@@ -121,6 +122,7 @@ impl Cluster {
         VerifyBackup {
             directory: directory.as_ref().to_owned(),
             disk: Arc::new(RealDisk::new()),
+            key: None,
             number: None,
             scratch: None,
             checks: Vec::new(),
@@ -139,6 +141,12 @@ impl IntoFuture for VerifyBackup {
 }
 
 impl VerifyBackup {
+    /// Sets the key of an encrypted backup. The directory of the trial gets it too.
+    pub fn key(mut self, key: EncryptionKey) -> VerifyBackup {
+        self.key = Some(key);
+        self
+    }
+
     /// Verifies the backup with this number, instead of the newest one.
     pub fn number(mut self, number: u64) -> VerifyBackup {
         self.number = Some(number);
@@ -174,9 +182,11 @@ impl VerifyBackup {
     }
 
     async fn run(mut self) -> Result<VerifiedBackup> {
-        let env = Env::real();
+        let env = self.key.iter().cloned().fold(Env::real(), Env::with_key);
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
+        let key = self.key.clone();
         let read = move || {
+            let disk = backup::unlock(&disk, &path, key.as_ref())?;
             let (SavedBackup { manifest, .. }, held) = backup::hold(&*disk, &path, number)?;
             backup::check_files(&*disk, &path, &manifest)?;
             let skipped = backup::skipped(&*disk, &path, number, manifest.number);
@@ -201,6 +211,7 @@ impl VerifyBackup {
     async fn restore(&mut self, cluster: &Cluster, manifest: &Manifest) -> Result<VerifiedBackup> {
         let mut restore = cluster.restore_from(&self.directory).number(manifest.number);
         restore = restore.on_disk(self.disk.clone()).without_expiry();
+        restore = self.key.iter().cloned().fold(restore, Restore::key);
         if let Some(report) = self.report.take() {
             restore = restore.on_progress(report);
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::Cluster;
 use crate::backup::{self, PrunedBackups, Retention};
-use crate::env::{Disk, Env, RealDisk};
+use crate::env::{Disk, EncryptionKey, Env, RealDisk};
 use crate::types::Result;
 
 /// Backups that are about to be pruned; await it.
@@ -19,6 +19,7 @@ pub struct PruneBackups {
     directory: PathBuf,
     retention: Retention,
     disk: Arc<dyn Disk>,
+    key: Option<EncryptionKey>,
     env: Option<Env>,
 }
 
@@ -58,12 +59,19 @@ impl Cluster {
             directory: directory.as_ref().to_owned(),
             retention: Retention::default(),
             disk: Arc::new(RealDisk::new()),
+            key: None,
             env: None,
         }
     }
 }
 
 impl PruneBackups {
+    /// Sets the key of encrypted backups.
+    pub fn key(mut self, key: EncryptionKey) -> PruneBackups {
+        self.key = Some(key);
+        self
+    }
+
     /// Keeps this many of the newest backups, at least 1.
     pub fn keep(mut self, count: u64) -> PruneBackups {
         self.retention.count = Some(count);
@@ -89,11 +97,15 @@ impl IntoFuture for PruneBackups {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let PruneBackups { directory, retention, disk, env } = self;
+        let PruneBackups { directory, retention, disk, key, env } = self;
         Box::pin(async move {
             let env = env.unwrap_or_else(Env::real);
             let now = env.now();
-            env.blocking(move || backup::prune(&*disk, &directory, retention, now)).await
+            let prune = move || {
+                let disk = backup::unlock(&disk, &directory, key.as_ref())?;
+                backup::prune(&*disk, &directory, retention, now)
+            };
+            env.blocking(prune).await
         })
     }
 }

@@ -37,7 +37,7 @@ use crate::client::route::shard_write::WriteCall;
 use crate::client::write::commits::Batch;
 use crate::client::{Client, Retention};
 use crate::codec::EncodedDocument;
-use crate::env::{Disk, RealDisk};
+use crate::env::{Disk, EncryptionKey, RealDisk};
 use crate::protocol::{Commit, DatabaseTotals, Definition, IndexDefinition, SavedUsers, WriteOp};
 use crate::query::id_of;
 use crate::sharding::default_shards;
@@ -55,6 +55,7 @@ pub struct Restore {
     client: Client,
     directory: PathBuf,
     disk: Arc<dyn Disk>,
+    key: Option<EncryptionKey>,
     number: Option<u64>,
     databases: Vec<String>,
     shards: Option<u32>,
@@ -127,6 +128,7 @@ impl Client {
             client: self.for_many_writes(),
             directory: directory.as_ref().to_owned(),
             disk: Arc::new(RealDisk::new()),
+            key: None,
             number: None,
             databases: Vec::new(),
             shards: None,
@@ -146,6 +148,12 @@ impl IntoFuture for Restore {
 }
 
 impl Restore {
+    /// Sets the key of an encrypted backup.
+    pub fn key(mut self, key: EncryptionKey) -> Restore {
+        self.key = Some(key);
+        self
+    }
+
     /// Restores the backup with this number, instead of the newest one.
     pub fn number(mut self, number: u64) -> Restore {
         self.number = Some(number);
@@ -187,17 +195,20 @@ impl Restore {
         self
     }
 
-    async fn run(self) -> Result<RestoreSummary> {
+    async fn run(mut self) -> Result<RestoreSummary> {
         self.client.scope.check_alone("a restore")?;
         let env = self.client.router.env();
         let begun = env.instant();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
+        let key = self.key.clone();
         let read = move || {
+            let disk = backup::unlock(&disk, &path, key.as_ref())?;
             let (saved, held) = backup::hold(&*disk, &path, number)?;
             let skipped = backup::skipped(&*disk, &path, number, saved.manifest.number);
-            Ok::<_, Error>((saved, held, skipped))
+            Ok::<_, Error>((disk, saved, held, skipped))
         };
-        let (saved, _held, skipped_backup) = env.blocking(read).await?;
+        let (disk, saved, _held, skipped_backup) = env.blocking(read).await?;
+        self.disk = disk;
         let SavedBackup { manifest, is_partial, .. } = &saved;
 
         let databases = self.chosen(manifest)?;

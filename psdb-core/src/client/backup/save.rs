@@ -34,13 +34,18 @@ use crate::backup::{
 };
 use crate::client::Client;
 use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
-use crate::codec::{PageKey, digest};
-use crate::env::{Disk, RealDisk};
+use crate::codec::{PageKey, digest, frame};
+use crate::env::{Disk, EncryptionKey, RealDisk};
 use crate::protocol::calls;
-use crate::protocol::{DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, shard_calls};
-use crate::sorted::{Sort as _, SortedMap};
+use crate::protocol::{
+    DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MasterRequest, MasterResponse,
+    NodeCheck, Reply, shard_calls,
+};
+use crate::sorted::{Sort as _, SortedMap, SortedSet};
+use crate::transport::Service;
 use crate::types::{
-    DatabaseId, DocumentId, Error, Outcome, PlantedBug, Result, ShardId, Timestamp, is_planted,
+    DatabaseId, DocumentId, Error, GroupId, Outcome, PlantedBug, Result, ShardId, Timestamp,
+    is_planted,
 };
 
 /// From how many shards documents are read at the same time. The others keep their snapshots.
@@ -60,6 +65,7 @@ pub struct Backup {
     client: Client,
     directory: PathBuf,
     disk: Arc<dyn Disk>,
+    key: Option<EncryptionKey>,
     report: Report,
 }
 
@@ -102,6 +108,10 @@ pub struct BackupSummary {
     pub spread: Duration,
     /// How long it took.
     pub took: Duration,
+    /// Whether it is encrypted.
+    pub is_encrypted: bool,
+    /// Whether it is not, although a worker encrypts these documents.
+    pub exposes_encrypted_data: bool,
 }
 
 /// Who wants to know the progress.
@@ -142,6 +152,7 @@ impl Client {
             client: self.clone(),
             directory: directory.as_ref().to_owned(),
             disk: Arc::new(RealDisk::new()),
+            key: None,
             report: Report::default(),
         }
     }
@@ -157,6 +168,12 @@ impl IntoFuture for Backup {
 }
 
 impl Backup {
+    /// Encrypts the backup. All backups of a directory have the key of the first one, or none.
+    pub fn key(mut self, key: EncryptionKey) -> Backup {
+        self.key = Some(key);
+        self
+    }
+
     /// Calls `report` now and then with the progress.
     pub fn on_progress(
         mut self,
@@ -189,7 +206,12 @@ impl Backup {
                 Err(error) => return Err(error),
                 Ok(summary) => {
                     let took = router.env().instant().elapsed_since(begun);
-                    return Ok(BackupSummary { took, ..summary });
+                    let exposes_encrypted_data =
+                        self.key.is_none() && self.has_encrypted_source().await;
+                    if exposes_encrypted_data {
+                        tracing::warn!("the database is encrypted, but its backup has no key");
+                    }
+                    return Ok(BackupSummary { took, exposes_encrypted_data, ..summary });
                 }
             }
         }
@@ -197,9 +219,9 @@ impl Backup {
 
     async fn write(&self, cluster: u64) -> Result<BackupSummary> {
         let env = self.client.router.env();
-        let (disk, path) = (self.disk.clone(), self.directory.clone());
-        let mut directory =
-            env.blocking(move || BackupDirectory::open(disk, &path, cluster)).await?;
+        let (disk, path, key) = (self.disk.clone(), self.directory.clone(), self.key.clone());
+        let open = move || BackupDirectory::open(&disk, &path, cluster, key.as_ref());
+        let mut directory = env.blocking(open).await?;
         let Reusable { blocks, damaged } = directory.take_reusable(env).await;
         let previous = Previous::new(blocks);
         let directory = Arc::new(directory);
@@ -245,6 +267,8 @@ impl Backup {
             damaged_files: damaged,
             spread: manifest.spread,
             took: Duration::ZERO,
+            is_encrypted: self.key.is_some(),
+            exposes_encrypted_data: false,
         };
         // No document of the backup has a token that was granted after this.
         let tokens = saved_tokens::read(&self.client).await?;
@@ -263,6 +287,22 @@ impl Backup {
             None => Ok(()),
             Some(unfinished) => Err(unfinished.refusal("a backup")),
         }
+    }
+
+    /// Whether a worker that answers is encrypted.
+    async fn has_encrypted_source(&self) -> bool {
+        let shards = self.client.shards().await.unwrap_or_default();
+        let workers: SortedSet<_> = shards.iter().flat_map(|shard| &shard.replicas).collect();
+        let body = frame::encode(&MasterRequest::IsEncrypted);
+        let router = &self.client.router;
+        let asked: Vec<_> = workers
+            .into_iter()
+            .map(|at| {
+                router.ask_node(at, Service::Master, GroupId::METADATA, &body, NodeCheck::TIMEOUT)
+            })
+            .collect();
+        let replies = join_all(asked).await;
+        replies.iter().any(|it| matches!(it, Some(Reply::Done(MasterResponse::IsEncrypted(true)))))
     }
 
     /// All databases that can be used.
