@@ -32,6 +32,7 @@
 //! | run requests that arrive as data; describe a database | [`operations`] |
 //! | import and export files | the module `files`, with the feature `files` |
 //! | open a directory that other processes use too | [`open`] |
+//! | encrypt a directory or a backup | [`encryption`] |
 //! | embed a database, or start a cluster in a test | [`Cluster`] |
 //! | call the gRPC API directly | [`proto::v1`] |
 //!
@@ -45,6 +46,7 @@ pub mod access;
 pub mod client;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod duration;
+pub mod encryption;
 #[cfg(feature = "files")]
 pub mod files;
 pub mod operations;
@@ -65,7 +67,7 @@ pub use client::connect_with;
 pub use client::{ConnectOptions, Connector, connect};
 #[doc(no_inline)]
 pub use psdb_core::*;
-pub use shared::{OpenOptions, Shared, open, open_with};
+pub use shared::{OpenOptions, Shared, open, open_encrypted, open_with};
 
 /// The README's examples are tests too.
 #[cfg(doctest)]

@@ -16,5 +16,6 @@ pub(crate) use login::{Login, LoginToken};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use password::hash_password_with;
 pub use password::{hash_password, is_password};
+pub(crate) use secret_file::decode_secret;
 pub use secret_file::read_secret;
 pub use token::{NewToken, hash_of_token};

@@ -13,16 +13,20 @@ use psdb_core::protocol::Hidden;
 ///
 /// `InvalidData` for another encoding, or the error of the operating system.
 pub fn read_secret(file: &Path) -> io::Result<Hidden<String>> {
-    let bytes = std::fs::read(file)?;
-    let text = match bytes.as_slice() {
+    let text = decode_secret(&std::fs::read(file)?).map(Hidden);
+    let reason = "it is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
+    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, reason))
+}
+
+/// Returns the text of such a file. Encryption keys depend on these rules, so they cannot change.
+pub(crate) fn decode_secret(bytes: &[u8]) -> Option<String> {
+    let text = match bytes {
         [0xFF, 0xFE, rest @ ..] => from_utf16(rest, u16::from_le_bytes),
         [0xFE, 0xFF, rest @ ..] => from_utf16(rest, u16::from_be_bytes),
         [0xEF, 0xBB, 0xBF, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     };
     // Zeros come from UTF-16 without a mark, or from UTF-32. No user could type that password.
-    let text = text.filter(|text| !text.contains('\0')).map(Hidden);
-    let reason = "it is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
-    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, reason))
+    text.filter(|text| !text.contains('\0'))
 }
 
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {

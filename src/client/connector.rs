@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use psdb_core::env::Env;
 use psdb_core::protocol::Hidden;
 use psdb_core::{Client, Error, Result};
 
@@ -88,7 +87,7 @@ impl Connector {
         let (with_tls, seeds) = read_url(&self.url)?;
         let tls = self.tls(with_tls).map_err(|reason| Error::InvalidRequest { reason })?;
 
-        let env = Env::real();
+        let env = crate::encryption::client_env();
         let transport = Arc::new(Routed::new(env.clone(), seeds, (tls, self.credentials)));
         let found = env.timeout(self.options.connect_timeout, transport.find_masters()).await;
         let masters = found.unwrap_or_else(|_elapsed| Err(transport.unavailable()))?;

@@ -67,6 +67,7 @@ mod non_finite;
 mod room;
 mod sorted;
 mod source;
+mod spool;
 mod window;
 mod workbook;
 

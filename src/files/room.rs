@@ -27,7 +27,7 @@ pub struct ImportRoom {
 
 impl Default for ImportRoom {
     fn default() -> ImportRoom {
-        ImportRoom::of(Env::real())
+        ImportRoom::of(crate::encryption::client_env())
     }
 }
 

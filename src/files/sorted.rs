@@ -6,14 +6,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Seek};
+use std::io::{self, BufRead, BufReader, BufWriter};
 
 use crate::DocumentId;
 use crate::codec::{EncodedDocument, frames};
 use serde::{Deserialize, Serialize};
 
 use super::document_reader::{DocumentReader, FileRecord};
+use super::spool::Spool;
 
 /// How many bytes of documents are sorted in memory.
 pub(super) const PART_BYTES: usize = 64 << 20;
@@ -41,17 +41,16 @@ fn head_of(id: &DocumentId) -> u64 {
 /// Sorted documents.
 enum Part {
     Memory(std::vec::IntoIter<Item>),
-    File(BufReader<File>),
+    File(BufReader<Spool>),
 }
 
 impl Part {
     fn in_file(items: &[Item]) -> io::Result<Part> {
-        let mut writer = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile()?);
+        let mut writer = BufWriter::with_capacity(BUFFER_BYTES, Spool::create()?);
         for item in items {
             frames::write(&mut writer, item)?;
         }
-        let mut file = writer.into_inner()?;
-        file.rewind()?;
+        let file = writer.into_inner()?;
         Ok(Part::File(BufReader::with_capacity(BUFFER_BYTES, file)))
     }
 

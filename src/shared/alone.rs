@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use psdb_core::env::Env;
-use psdb_core::{Client, Cluster, Result};
+use psdb_core::{Client, Cluster, EncryptionKey, Result};
 
 use super::OpenOptions;
 
@@ -11,8 +11,12 @@ use super::OpenOptions;
 pub(super) struct Place(Cluster);
 
 impl Place {
-    pub(super) async fn open(path: &Path, options: OpenOptions) -> Result<(Client, Env, Place)> {
-        let env = Env::real();
+    pub(super) async fn open(
+        path: &Path,
+        key: Option<EncryptionKey>,
+        options: OpenOptions,
+    ) -> Result<(Client, Env, Place)> {
+        let env = key.into_iter().fold(Env::real(), Env::with_key);
         let cluster = match options.cache_bytes {
             Some(bytes) => Cluster::open_with_cache(env.clone(), path, bytes).await?,
             None => Cluster::open_in(env.clone(), path).await?,
@@ -41,7 +45,7 @@ mod tests {
     #[tokio::test]
     async fn a_directory_has_one_user_at_a_time() {
         let directory = tempfile::tempdir().expect("a directory");
-        let open = || Place::open(directory.path(), OpenOptions::default());
+        let open = || Place::open(directory.path(), None, OpenOptions::default());
         let (client, env, place) = open().await.expect("opens");
         client.create_database("notes").await.expect("creates");
         assert!(place.is_owner() && matches!(open().await, Err(Error::DirectoryInUse { .. })));

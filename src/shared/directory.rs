@@ -19,9 +19,10 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use psdb_core::env::encryption::Keyring;
 use psdb_core::env::{Disk as _, Env, RealDisk};
-use psdb_core::storage::Identity;
-use psdb_core::{Error, Result};
+use psdb_core::storage::{Identity, keyring_of};
+use psdb_core::{EncryptionKey, Error, Result};
 use rustix::fs::{AtFlags, FileType, Mode, chmodat, statat};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -102,6 +103,16 @@ impl SharedDirectory {
         let env = Env::real().with_disk(Arc::new(disk));
         let user = directory.metadata()?.uid();
         Ok(SharedDirectory { env, path, handle: Arc::new(directory), user })
+    }
+
+    pub(super) fn with_key(self, key: Option<EncryptionKey>) -> SharedDirectory {
+        SharedDirectory { env: key.into_iter().fold(self.env, Env::with_key), ..self }
+    }
+
+    /// Checks the key, and returns the data keys of an encrypted database.
+    pub(super) async fn keyring(&self) -> Result<Option<Arc<Keyring>>> {
+        let SharedDirectory { env, path, .. } = self.clone();
+        Ok(self.env.blocking(move || keyring_of(&env, &path)).await?)
     }
 
     pub(super) fn env(&self) -> &Env {

@@ -2,12 +2,15 @@
 //!
 //! ```text
 //! owner ─► Greeting ... Greeting (ready)    repeated while the database is being opened
+//!       ◄─ KeyProof                         only for an encrypted database
 //!       ◄─ Message                          any number under way
 //!       ─► ReplyFrame                       in any order
 //! ```
 //! Invariant: the fields of a [`Greeting`] keep their numbers, so all releases can read it.
 //!
 //! **See also:** `socket`, which reads and writes the frames.
+
+use psdb_core::env::encryption::Keyring;
 
 use crate::proto::internal as proto;
 use crate::transport::MESSAGE_LIMIT_BYTES;
@@ -28,6 +31,31 @@ pub(super) struct Greeting {
     /// Whether the owner refuses the user of the other process.
     #[prost(bool, tag = "4")]
     pub(super) is_refused: bool,
+}
+
+/// Shows the owner that a process has the data keys.
+#[derive(Clone, prost::Message)]
+pub(super) struct KeyProof {
+    /// An empty record of the first data key, which each owner has.
+    #[prost(bytes, tag = "1")]
+    record: Vec<u8>,
+}
+
+impl KeyProof {
+    /// No stored record has this context.
+    const CONTEXT: &[u8] = b"socket";
+
+    /// Makes the proof with a keyring that writes no files.
+    pub(super) fn of(keyring: &Keyring) -> KeyProof {
+        let mut record = Vec::new();
+        keyring.switch_to(1);
+        keyring.encrypt(KeyProof::CONTEXT, &[], &mut record);
+        KeyProof { record }
+    }
+
+    pub(super) fn is_valid(&mut self, keyring: &Keyring) -> bool {
+        keyring.decrypt(KeyProof::CONTEXT, &mut self.record).is_some()
+    }
 }
 
 /// The reply to a message.

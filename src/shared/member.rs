@@ -19,6 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use psdb_core::env::encryption::Keyring;
 use psdb_core::env::{Env, Instant, sleep, timeout};
 use psdb_core::transport::BoxFuture;
 use psdb_core::{Cluster, Error, Outcome, Result};
@@ -29,7 +30,7 @@ use super::connection::OwnerConnection;
 use super::directory::{
     LockAttempt, ROOT, SharedDirectory, SocketFile, may_join, own_user, refusal,
 };
-use super::frame::Greeting;
+use super::frame::{Greeting, KeyProof};
 use super::route::{Publisher, RouteState};
 use super::{OpenOptions, server, socket};
 use crate::transport::check_protocol;
@@ -54,6 +55,8 @@ pub(super) struct DirectoryMember {
     stopped: watch::Receiver<bool>,
     /// The number of the database, once it was open.
     number: Option<u64>,
+    /// The data keys of an encrypted database, once it was open.
+    keyring: Option<Arc<Keyring>>,
     /// Whether it is root, and has joined the owner of another user.
     is_guest: bool,
     /// When the opening began, or an owner last greeted.
@@ -84,6 +87,7 @@ impl DirectoryMember {
             publisher,
             stopped,
             number,
+            keyring: None,
             is_guest,
             heard_at,
             pause,
@@ -160,8 +164,11 @@ impl DirectoryMember {
             Some(bytes) => Cluster::open_with_cache(env, path, bytes).await?,
             None => Cluster::open_in(env, path).await?,
         };
+        if let Err(error) = self.read_keyring().await {
+            return cluster.close().await.and(Err(error));
+        }
         let transport = cluster.transport("client");
-        opened.send_replace(Some(transport.clone()));
+        opened.send_replace(Some((transport.clone(), self.keyring.clone())));
         self.publisher.publish(RouteState::Owner(transport));
 
         // After a failure the requests of this process get its error, and another one takes over.
@@ -228,6 +235,10 @@ impl DirectoryMember {
             }
         }
         self.check_number().await?;
+        self.read_keyring().await?;
+        if let Some(keyring) = &self.keyring {
+            writer.send_at_once(&KeyProof::of(keyring));
+        }
         self.number = self.directory.number().await?;
         self.pause = FIRST_PAUSE;
 
@@ -243,6 +254,15 @@ impl DirectoryMember {
         let limit = self.options.client.timeout.max(MIN_SILENCE);
         let silent = Instant::now().elapsed_since(self.heard_at);
         if self.number.is_some() { Duration::MAX } else { limit.saturating_sub(silent) }
+    }
+
+    /// Checks the key at the first opening, since another process may have created the database
+    /// meanwhile. After a rotation this member can still join each new owner.
+    async fn read_keyring(&mut self) -> Result<()> {
+        if self.number.is_none() {
+            self.keyring = self.directory.keyring().await?;
+        }
+        Ok(())
     }
 
     async fn check_number(&self) -> Result<()> {

@@ -52,7 +52,7 @@ use std::fmt;
 use std::path::Path;
 
 use psdb_core::env::{DiskStats, Env, fork};
-use psdb_core::{Client, ClientOptions, Result};
+use psdb_core::{Client, ClientOptions, EncryptionKey, Result};
 
 #[cfg(not(unix))]
 use alone::Place;
@@ -129,7 +129,23 @@ pub async fn open(path: impl AsRef<Path>) -> Result<Shared> {
 ///
 /// As [`open`].
 pub async fn open_with(path: impl AsRef<Path>, options: OpenOptions) -> Result<Shared> {
-    let (client, env, place) = Place::open(path.as_ref(), options).await?;
+    let (client, env, place) = Place::open(path.as_ref(), None, options).await?;
+    Ok(Shared { client, env, place })
+}
+
+/// Opens an encrypted database as [`open_with`] does, or creates one. Each process needs the key,
+/// which comes from [`crate::encryption`].
+///
+/// # Errors
+///
+/// [`crate::Error::WrongKey`] for another key, and for a database that is not encrypted. Otherwise
+/// as [`open`].
+pub async fn open_encrypted(
+    path: impl AsRef<Path>,
+    key: EncryptionKey,
+    options: OpenOptions,
+) -> Result<Shared> {
+    let (client, env, place) = Place::open(path.as_ref(), Some(key), options).await?;
     Ok(Shared { client, env, place })
 }
 

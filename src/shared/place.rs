@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::env::Env;
-use psdb_core::{Client, Cluster, Error, Outcome, Result};
+use psdb_core::{Client, Cluster, EncryptionKey, Error, Outcome, Result};
 use tokio::sync::watch;
 
 use super::OpenOptions;
@@ -24,8 +24,14 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub(super) async fn open(path: &Path, options: OpenOptions) -> Result<(Client, Env, Place)> {
-        let directory = SharedDirectory::create(path).await?;
+    pub(super) async fn open(
+        path: &Path,
+        key: Option<EncryptionKey>,
+        options: OpenOptions,
+    ) -> Result<(Client, Env, Place)> {
+        let directory = SharedDirectory::create(path).await?.with_key(key);
+        // A wrong key is refused before a lock or a socket is made.
+        directory.keyring().await?;
         let env = directory.env().clone();
         let (route, publisher) = OwnerRoute::new();
         let (stop, stopped) = watch::channel(false);

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use prost::Message as _;
+use psdb_core::env::encryption::Keyring;
 use psdb_core::env::{sleep, timeout};
 use psdb_core::transport::{Message, Service, Transport};
 use psdb_core::{Address, GroupId};
@@ -22,7 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::directory::may_join;
-use super::frame::{self, Greeting, ReplyFrame};
+use super::frame::{self, Greeting, KeyProof, ReplyFrame};
 use super::read_by_id::reply_at_once;
 use super::socket::{self, FrameReader, FrameWriter};
 use super::spinner::Spinner;
@@ -38,8 +39,8 @@ const BUDGET_BYTES: usize = 128 << 20;
 /// As how many bytes a small request counts.
 const MIN_REQUEST_BYTES: usize = 8 << 10;
 
-/// The way to the cluster, once that is open.
-pub(super) type ServedCluster = watch::Receiver<Option<Arc<dyn Transport>>>;
+/// The way to the cluster, once that is open, and the data keys of an encrypted one.
+pub(super) type ServedCluster = watch::Receiver<Option<(Arc<dyn Transport>, Option<Arc<Keyring>>)>>;
 
 /// An answer that waits for the socket, with its share of both budgets.
 struct Unsent {
@@ -72,9 +73,9 @@ async fn serve_one(
     spinner: Spinner,
 ) -> io::Result<()> {
     let is_refused = !may_join(stream.peer_cred()?.uid(), user);
-    let (reader, writer) = socket::split(stream)?;
+    let (mut reader, writer) = socket::split(stream)?;
 
-    let cluster = loop {
+    let (cluster, keyring) = loop {
         let cluster = target.borrow_and_update().clone();
         let is_ready = cluster.is_some();
         let version = VERSION.to_owned();
@@ -90,6 +91,12 @@ async fn serve_one(
             return Ok(());
         }
     };
+
+    if let Some(keyring) = keyring
+        && !reader.read::<KeyProof>().await?.is_valid(&keyring)
+    {
+        return Ok(());
+    }
 
     // The budgets of requests and polls bound this queue.
     let (answers, unsent) = mpsc::unbounded_channel();

@@ -4,11 +4,11 @@
 //! the names of all columns must be known first. A pipeline may have other results each time, so it
 //! runs once, and they wait in a temporary file without a name.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Lines, Seek, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Lines, Write};
 use std::path::Path;
 
 use super::document_writer::{CsvSurvey, DocumentWriter, ExportOptions, ExportSummary, FileLayout};
+use super::spool::Spool;
 use super::{FileError, FileFormat};
 use crate::operations::{Documents, QuerySpec, Rows};
 use crate::query::pipeline::PipelineSpec;
@@ -64,7 +64,7 @@ enum Source {
 struct Results {
     rows: Rows,
     /// One line for each, if `rows` is read already.
-    kept: Option<Lines<BufReader<File>>>,
+    kept: Option<Lines<BufReader<Spool>>>,
 }
 
 /// How far an export is.
@@ -146,10 +146,9 @@ impl<'a> Export<'a> {
 
         let mut rows = self.run().await?;
         let (survey, results) = if let Source::Pipeline(_) = self.source {
-            let mut file = BufWriter::new(tempfile::tempfile().map_err(not_kept)?);
+            let mut file = BufWriter::new(Spool::create().map_err(not_kept)?);
             let survey = self.survey(&mut rows, |json| writeln!(file, "{json}")).await?;
-            let mut file = file.into_inner().map_err(|error| not_kept(error.into()))?;
-            file.rewind().map_err(not_kept)?;
+            let file = file.into_inner().map_err(|error| not_kept(error.into()))?;
             (survey, Results { rows, kept: Some(BufReader::new(file).lines()) })
         } else {
             let survey = self.survey(&mut rows, |_| Ok(())).await?;

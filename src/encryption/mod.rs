@@ -1,0 +1,134 @@
+//! Keys for encrypted directories and backups. **A lost key is lost data.**
+//!
+//! ```
+//! use psdb::{Error, OpenOptions, encryption};
+//!
+//! # let directory = tempfile::tempdir()?;
+//! # tokio::runtime::Runtime::new()?.block_on(async {
+//! let key = encryption::key("correct horse battery staple")?;
+//! let shared = psdb::open_encrypted(&directory, key, OpenOptions::default()).await?;
+//! shared.client().create_database("notes").await?;
+//! assert!(matches!(psdb::open(&directory).await, Err(Error::WrongKey { .. })));
+//! shared.close().await
+//! # })?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! [`crate::ClusterBuilder::key`] and [`crate::client::Backup::key`] take such a key too.
+
+mod algorithms;
+#[cfg(test)]
+mod tests;
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use psdb_core::env::{Env, RealDisk};
+use psdb_core::storage::DataKeys;
+use psdb_core::{EncryptionKey, Error, Result};
+
+use crate::access::decode_secret;
+use algorithms::Standard;
+
+const MIN_BYTES: usize = 8;
+const MAX_BYTES: usize = 64 << 10;
+
+/// Makes a key of a passphrase or of random bytes.
+///
+/// White space around a text, a byte order mark and the form of line ends do not count. So the same
+/// text is the same key in a file, in a variable and at a prompt.
+///
+/// # Errors
+///
+/// [`Error::InvalidRequest`] unless it has 8 bytes to 64 KiB.
+pub fn key(secret: impl AsRef<[u8]>) -> Result<EncryptionKey> {
+    key_named("the key", secret.as_ref())
+}
+
+/// Makes a [`key`] of the content of a file. When a rotation has changed the key of an open
+/// directory, the file is read again.
+///
+/// # Errors
+///
+/// [`Error::InvalidRequest`] if the file cannot be read, and as for [`key`].
+pub fn key_from_file(file: impl AsRef<Path>) -> Result<EncryptionKey> {
+    let file = file.as_ref();
+    let secret = read(file)?;
+    // Reading a pipe again might never end.
+    let path = std::path::absolute(file).ok().filter(|path| path.is_file());
+    Ok(EncryptionKey::new(&Standard, secret, move || read(path.as_ref()?).ok()))
+}
+
+/// Makes a [`key`] of an environment variable. `None` if it is not set.
+///
+/// # Errors
+///
+/// As for [`key`]. An empty variable is refused, so that a mistake does not turn encryption off.
+pub fn key_from_variable(name: &str) -> Result<Option<EncryptionKey>> {
+    std::env::var_os(name).map(|secret| key_named(name, secret.as_encoded_bytes())).transpose()
+}
+
+/// Returns whether a data directory or a directory of backups needs a key.
+pub fn is_encrypted(directory: impl AsRef<Path>) -> bool {
+    DataKeys::of(&RealDisk::new(), directory.as_ref()).exist()
+}
+
+/// Gives a directory a new data key, and returns its number. With `new_key`, only that key opens
+/// the directory from now on.
+///
+/// The directory may be in use. Its owner encrypts its data again in the background, as soon as it
+/// has the new key; [`crate::Client::compact`] waits for that. In a directory of backups, only what
+/// is written later gets the new data key.
+///
+/// # Errors
+///
+/// [`Error::WrongKey`]; [`Error::DirectoryInUse`] during another rotation. After
+/// [`Error::Storage`] the directory can have either key.
+pub async fn rotate_key(
+    directory: impl AsRef<Path>,
+    key: EncryptionKey,
+    new_key: Option<EncryptionKey>,
+) -> Result<u32> {
+    let path = directory.as_ref().to_owned();
+    let rotate = move || {
+        // Then root gives the new file to the owner of the directory.
+        let env = Env::real().holding(&path).map_err(|error| unreadable(&path, &error))?;
+        Ok(DataKeys::of(&**env.disk(), &path).rotate(&key, new_key.as_ref())?)
+    };
+    Env::real().blocking(rotate).await
+}
+
+/// The real environment of a client. Its temporary files are always encrypted, because their
+/// documents may be encrypted where they are stored.
+#[doc(hidden)]
+pub fn client_env() -> Env {
+    Env::real().with_algorithms(&Standard)
+}
+
+fn key_named(name: &str, secret: &[u8]) -> Result<EncryptionKey> {
+    Ok(EncryptionKey::new(&Standard, normalized(name, secret)?, || None))
+}
+
+fn read(file: &Path) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let read =
+        File::open(file).and_then(|it| it.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(|error| unreadable(file, &error))?;
+    normalized(&format!("the key in {}", file.display()), &bytes)
+}
+
+/// The bytes from which a key is derived. These rules are a part of the stored format.
+fn normalized(name: &str, given: &[u8]) -> Result<Vec<u8>> {
+    let text = decode_secret(given).map(|text| text.trim_ascii().replace("\r\n", "\n"));
+    let secret = text.map_or_else(|| given.to_vec(), String::into_bytes);
+    if secret.len() < MIN_BYTES || given.len() > MAX_BYTES {
+        let reason = format!("{name} must have {MIN_BYTES} to {MAX_BYTES} bytes");
+        return Err(Error::InvalidRequest { reason });
+    }
+    Ok(secret)
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Error {
+    Error::InvalidRequest { reason: format!("could not read {}: {error}", path.display()) }
+}

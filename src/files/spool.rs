@@ -1,0 +1,50 @@
+//! An encrypted temporary file in `TMPDIR`, which is written once and then read from its start.
+
+use std::io::{self, Read, Write};
+
+use crate::Error;
+use crate::encryption::client_env;
+use crate::env::{SpillLimits, TemporaryFile};
+
+pub(super) struct Spool {
+    file: TemporaryFile,
+    written: u64,
+    read: u64,
+}
+
+impl Spool {
+    pub(super) fn create() -> io::Result<Spool> {
+        let env = client_env();
+        env.set_spill_limits(SpillLimits { disk_bytes: u64::MAX, ..SpillLimits::default() });
+        Ok(Spool { file: env.temporary_file().map_err(failed)?, written: 0, read: 0 })
+    }
+}
+
+impl Write for Spool {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.append(bytes).map_err(failed)?;
+        self.written += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Read for Spool {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = (self.written - self.read).min(buffer.len() as u64) as usize;
+        self.file.read_at(&mut buffer[..count], self.read).map_err(failed)?;
+        self.read += count as u64;
+        Ok(count)
+    }
+}
+
+/// Leaves out the words about queries.
+fn failed(error: Error) -> io::Error {
+    match error {
+        Error::QueryLimit { limit } => io::Error::other(limit),
+        error => io::Error::other(error),
+    }
+}
