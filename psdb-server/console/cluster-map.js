@@ -104,9 +104,10 @@ export function clusterMap(status, devNodes, cause) {
 }
 
 /** @param {NodeDisk} disk */
-function diskText({ bytes, page_bytes, compressed_bytes }) {
+function diskText({ bytes, page_bytes, compressed_bytes, encrypted, rotating }) {
   const ratio = compressed_bytes > 0 && `compression ${(page_bytes / compressed_bytes).toFixed(1)}`;
-  return [`${size(bytes)} on disk`, ratio].filter(Boolean).join(" · ");
+  const key = [encrypted ? "encrypted" : "not encrypted", rotating && "key rotating"];
+  return [`${size(bytes)} on disk`, ratio, ...key].filter(Boolean).join(" · ");
 }
 
 /**

@@ -43,7 +43,8 @@
  * @typedef {{ shard: number, leader?: string, replicas: string[], term: number, documents: number,
  *   bytes: number, moving_from?: string, moving_to?: string }} Shard
  * @typedef {{ text: string, advice: string, warning: boolean }} Finding
- * @typedef {{ name: string, bytes: number, page_bytes: number, compressed_bytes: number }} NodeDisk
+ * @typedef {{ name: string, bytes: number, page_bytes: number, compressed_bytes: number,
+ *   encrypted: boolean, rotating: boolean }} NodeDisk
  * @typedef {{ masters: Master[], workers: Worker[], shards: Shard[], findings: Finding[],
  *   disks?: NodeDisk[] }} Status
  * @typedef {{ name: string, master: boolean, running: boolean, cut_from: string[] }} DevNode

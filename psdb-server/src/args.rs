@@ -158,6 +158,10 @@ pub(crate) struct Values {
     /// The directory for all data of this node.
     #[arg(long, value_name = "DIR", env = "PSDB_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    /// The file with the key of the data directory; a new directory is encrypted with it. The key
+    /// can also be in PSDB_ENCRYPTION_KEY.
+    #[arg(long, value_name = "FILE", env = "PSDB_ENCRYPTION_KEY_FILE")]
+    pub(crate) encryption_key_file: Option<PathBuf>,
     /// The size of the page cache in bytes; a quarter of the memory that the process may use.
     #[arg(long, value_name = "BYTES", env = "PSDB_CACHE_BYTES")]
     pub(crate) cache_bytes: Option<u64>,
@@ -271,6 +275,7 @@ impl Values {
             capacity: self.capacity.or(file.capacity),
             workers: self.workers.or(file.workers),
             data_dir: self.data_dir.or(file.data_dir),
+            encryption_key_file: self.encryption_key_file.or(file.encryption_key_file),
             cache_bytes: self.cache_bytes.or(file.cache_bytes),
             scrub_pause: self.scrub_pause.or(file.scrub_pause),
             spill_after_bytes: self.spill_after_bytes.or(file.spill_after_bytes),

@@ -47,6 +47,7 @@ impl From<Error> for ExitError {
             Error::DirectoryInUse { .. } => 75,
             Error::WrongIdentity { .. }
             | Error::NewerFormat { .. }
+            | Error::WrongKey { .. }
             | Error::NotReady { .. }
             | Error::InvalidRequest { .. }
             | Error::InvalidName { .. } => 78,

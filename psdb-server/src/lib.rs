@@ -19,6 +19,7 @@ mod api;
 mod args;
 mod console;
 mod dev;
+mod encryption_key;
 mod exit;
 mod init;
 mod limiter;

@@ -10,13 +10,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use psdb::access::hash_password;
-use psdb::env::Env;
 use psdb::master::{PasswordReset, StoppedMaster};
 use psdb::protocol::Need;
 use psdb::worker::StoppedWorker;
 
 use crate::exit::ExitError;
-use crate::init;
+use crate::{encryption_key, init};
 
 /// How many names of a list are shown.
 const NAMES_SHOWN: usize = 20;
@@ -26,6 +25,9 @@ pub(crate) struct RecoverArguments {
     /// The data directory of the surviving master or worker.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// The file with its key, if it is encrypted.
+    #[arg(long, value_name = "FILE", env = "PSDB_ENCRYPTION_KEY_FILE")]
+    encryption_key_file: Option<PathBuf>,
     /// For a worker: the names of the workers that are lost permanently.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "after")]
     lost: Vec<String>,
@@ -42,6 +44,9 @@ pub(crate) struct ResetArguments {
     /// The data directory of one of the masters.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// The file with its key, if it is encrypted.
+    #[arg(long, value_name = "FILE", env = "PSDB_ENCRYPTION_KEY_FILE")]
+    encryption_key_file: Option<PathBuf>,
     /// The user whose password is lost.
     #[arg(long, value_name = "NAME")]
     user: String,
@@ -60,7 +65,8 @@ pub(crate) fn recover(arguments: &RecoverArguments) -> Result<(), ExitError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| ExitError::io(format!("could not start: {error}")))?;
     let _inside = runtime.enter();
-    let (env, path) = (Env::real(), &arguments.data_dir);
+    let path = &arguments.data_dir;
+    let env = encryption_key::env(arguments.encryption_key_file.as_deref(), path)?;
     if !arguments.lost.is_empty() {
         return recover_shards(StoppedWorker::open(&env, path)?, arguments);
     }
@@ -182,7 +188,8 @@ If a lost worker can be started again, do that instead: it loses nothing."
 
 /// Leaves a new password in the directory of a stopped master.
 pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), ExitError> {
-    let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
+    let env = encryption_key::env(arguments.encryption_key_file.as_deref(), &arguments.data_dir)?;
+    let master = StoppedMaster::open(&env, &arguments.data_dir)?;
     let (name, user) = (master.name(), &arguments.user);
     let rules = master.metadata().access();
     let Some(record) = rules.users.get(user) else {

@@ -82,6 +82,7 @@ pub(crate) struct NodeSettings {
     pub(crate) metrics_listen: Option<String>,
     /// `None` only for a `dev` cluster in memory.
     pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) encryption_key_file: Option<PathBuf>,
     /// The size of the page cache; `None` for a quarter of the memory.
     pub(crate) cache_bytes: Option<u64>,
     /// The pause between two scrubs of a page file; `None` for the default.
@@ -150,6 +151,7 @@ fn read_file(path: &Path) -> Result<Values, ExitError> {
 
     let paths = [
         &mut values.data_dir,
+        &mut values.encryption_key_file,
         &mut values.cert,
         &mut values.key,
         &mut values.listen_cert,
@@ -323,6 +325,7 @@ fn node(role: ProcessRole, values: Values) -> Result<NodeSettings, ExitError> {
         peer_advertise: values.peer_advertise,
         metrics_listen: values.metrics_listen,
         data_dir: Some(required(values.data_dir, "--data-dir")?),
+        encryption_key_file: values.encryption_key_file,
         cache_bytes: values.cache_bytes,
         scrub_pause: values.scrub_pause.as_deref().map(scrub_pause).transpose()?,
         spill,
@@ -431,6 +434,7 @@ fn dev(values: Values) -> Result<NodeSettings, ExitError> {
         peer_advertise: None,
         metrics_listen: values.metrics_listen,
         data_dir: values.data_dir,
+        encryption_key_file: values.encryption_key_file,
         cache_bytes: values.cache_bytes,
         scrub_pause: None,
         spill,

@@ -44,6 +44,8 @@ impl ClusterService for Api {
             bytes: disk.bytes,
             page_bytes: disk.page_bytes,
             compressed_bytes: disk.compressed_bytes,
+            encrypted: disk.is_encrypted,
+            rotating: disk.is_rotating,
         });
         Ok(Response::new(v1::GetStatusResponse {
             masters: encode_masters(&status.masters, &releases),

@@ -43,7 +43,11 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
         cluster = cluster.cache_bytes(bytes);
     }
     if let Some(path) = &settings.data_dir {
-        cluster = cluster.data_dir(path);
+        let key = crate::encryption_key::read(
+            settings.encryption_key_file.as_deref(),
+            &path.join("master-1"),
+        )?;
+        cluster = key.into_iter().fold(cluster.data_dir(path), psdb::ClusterBuilder::key);
     } else {
         tracing::info!("this cluster is only in memory; use --data-dir to keep the data");
     }

@@ -174,9 +174,9 @@ impl Node {
         peers: &TcpListener,
         tls: Option<&Tls>,
     ) -> Result<Node, ExitError> {
-        let env = Env::real();
-        env.set_spill_limits(settings.spill);
         let path = settings.data_dir.as_deref().unwrap_or(Path::new("."));
+        let env = crate::encryption_key::env(settings.encryption_key_file.as_deref(), path)?;
+        env.set_spill_limits(settings.spill);
         let directory = Directory::open(&env, path, &settings.node_id).await?;
         let env = directory.env().clone();
         let cache = PageCache::for_process(&env, settings.cache_bytes);

@@ -454,6 +454,7 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::ListWorkers, "cluster"),
         (MasterRequest::ListMasters, "cluster"),
         (MasterRequest::ListShards, "all"),
+        (MasterRequest::IsEncrypted, "all"),
         (MasterRequest::ListOwnDatabases, "all"),
         (MasterRequest::GetTokenMark, "all"),
         (MasterRequest::SkipTokens { floor: 0, database: None }, ""),
