@@ -28,7 +28,7 @@ enum Host {
     Servers,
     Memory(Cluster),
     /// This process, or another one that has the directory open.
-    Directory(Shared),
+    Directory(Box<Shared>),
     /// The cluster of `psdb dev`, which can cause faults.
     Dev {
         cluster: Cluster,
@@ -44,6 +44,11 @@ impl ShellConnection {
     /// Errors of the database, such as a data directory that a server uses.
     pub(crate) async fn open(settings: &Settings) -> Result<ShellConnection, Failure> {
         let directory = settings.location.directory();
+        if directory.is_none() && settings.keys.data.has_flag() {
+            return Err(Failure::usage(
+                "an encryption key needs --data-dir; each node of a cluster gets its own key",
+            ));
+        }
         // A seed is refused together with a directory, and that must not wait for a write.
         let has_seed = matches!(&settings.location, DataLocation::Dev(dev) if dev.seed.is_some());
         if has_seed || !directory.is_some_and(is_missing) {
@@ -135,7 +140,7 @@ impl ShellConnection {
         let (client, host) = match (&settings.location, directory) {
             (DataLocation::Remote(addresses), _) => return connect(settings, addresses).await,
             (DataLocation::Dev(dev), _) => {
-                let cluster = start_cluster(dev, directory, settings.cache_bytes).await?;
+                let cluster = start_cluster(dev, directory, settings).await?;
                 (cluster.client(), Host::Dev { cluster, is_on_disk: directory.is_some() })
             }
             (_, None) => {
@@ -146,8 +151,11 @@ impl ShellConnection {
                 let mut options =
                     OpenOptions { cache_bytes: settings.cache_bytes, ..Default::default() };
                 options.client.timeout = settings.timeout.unwrap_or(options.client.timeout);
-                let shared = psdb::open_with(path, options).await?;
-                (shared.client(), Host::Directory(shared))
+                let shared = match settings.keys.data.key_of(path).await? {
+                    Some(key) => psdb::open_encrypted(path, key, options).await?,
+                    None => psdb::open_with(path, options).await?,
+                };
+                (shared.client(), Host::Directory(Box::new(shared)))
             }
         };
 
@@ -177,8 +185,8 @@ async fn connect(settings: &Settings, addresses: &str) -> Result<ShellConnection
 async fn start_cluster(
     dev: &DevCluster,
     directory: Option<&Path>,
-    cache_bytes: Option<u64>,
-) -> psdb::Result<Cluster> {
+    settings: &Settings,
+) -> Result<Cluster, Failure> {
     let mut builder =
         Cluster::builder().masters(dev.masters).workers(dev.workers).shards(dev.shards);
     if let Some(replicas) = dev.replicas {
@@ -188,10 +196,11 @@ async fn start_cluster(
         builder = builder.seed(seed);
     }
     if let Some(path) = directory {
-        builder = builder.data_dir(path);
+        let key = settings.keys.data.key_of(&path.join("master-1")).await?;
+        builder = key.into_iter().fold(builder.data_dir(path), psdb::ClusterBuilder::key);
     }
-    if let Some(bytes) = cache_bytes {
+    if let Some(bytes) = settings.cache_bytes {
         builder = builder.cache_bytes(bytes);
     }
-    builder.start().await
+    Ok(builder.start().await?)
 }

@@ -41,12 +41,12 @@ pub(crate) enum Availability {
     Everywhere,
     /// Only in `psdb dev`.
     Dev,
-    /// Only as one command, `psdb COMMAND`. It works on a data directory that no process uses.
+    /// Only as one command, `psdb COMMAND`. It works on the files of a directory.
     Offline,
 }
 
 /// The commands in the groups and in the order in which `help` lists them.
-const GROUPS: [(&str, &[&str]); 11] = [
+const GROUPS: [(&str, &[&str]); 12] = [
     ("Databases", &["create", "use", "list", "describe", "configure", "index", "clear", "delete"]),
     (
         "Documents",
@@ -82,6 +82,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
     ),
     ("Faults", &["kill", "restart", "pause", "partition", "drop", "heal"]),
     ("The shell", &["console", "set", "help", "version", "completion", "man", "exit", "quit"]),
+    ("Encryption", &["key"]),
     ("On a data directory that no process uses", &["check", "export --offline"]),
 ];
 
@@ -728,6 +729,14 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
          nodes fail. They also move money between accounts in transactions, and check the total. \
          The verdict is correct (exit code 0), violated (1) or inconclusive (5).\n\n  \
          psdb --masters 127.0.0.1:50050 verify --for 5m",
+    ),
+    offline(
+        "key",
+        crate::key_rotation::USAGE,
+        "give an encrypted directory a new key",
+        "DIR has a database, a node or backups, and may be in use. The new key is in FILE, or in \
+         PSDB_NEW_KEY, or it is asked for. DIR also gets a new data key; with --keep-key it gets \
+         only that.\n\n  psdb --encryption-key-file old.key key rotate films-data --new-key-file new.key",
     ),
     offline(
         "check",

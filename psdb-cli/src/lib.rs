@@ -29,6 +29,7 @@ mod connection;
 mod exit;
 mod failure;
 mod help;
+mod key_rotation;
 mod lines;
 mod manual;
 mod offline;
@@ -154,7 +155,14 @@ async fn start(settings: &Settings) -> Exit {
     }
 
     if let Some(task) = offline::OfflineTask::of(words) {
-        let done = task.and_then(|task| task.run(&mut output, settings.database.as_deref()));
+        let done = async { task?.run(&mut output, settings).await }.await;
+        return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
+    }
+
+    if let [first, rest @ ..] = &words[..]
+        && first == "key"
+    {
+        let done = key_rotation::run(&mut output, &settings.keys, rest).await;
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
     }
 
@@ -190,7 +198,7 @@ async fn start(settings: &Settings) -> Exit {
         }
     }
     if let Command::Backup(Backup::Verify(trial)) = &command {
-        let done = or_interrupted(run::verify(&mut output, trial)).await;
+        let done = or_interrupted(run::verify(&mut output, trial, &settings.keys.backup)).await;
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
     }
     match run::without_database(&mut output, &command, dev) {
@@ -207,7 +215,7 @@ async fn start(settings: &Settings) -> Exit {
         return report(&mut output, name, &failure);
     }
     if let Command::Backup(Backup::Prune(wanted)) = &command {
-        let done = or_interrupted(run::prune(&mut output, wanted)).await;
+        let done = or_interrupted(run::prune(&mut output, wanted, &settings.keys.backup)).await;
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
     }
 
@@ -273,6 +281,7 @@ async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'
     let mut runner = Runner::new(connection, output, settings.database.clone(), stdin_taken)
         .with_parameters(settings.parameters.clone())
         .with_consent(PlanConsent::of(settings))
+        .with_backup_key(settings.keys.backup.clone())
         .with_location(&settings.location);
     let is_shell = matches!(work, Work::Terminal);
     let exit = run_all(settings, &mut runner, work).await;

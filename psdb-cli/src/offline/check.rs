@@ -36,8 +36,13 @@ struct Report {
     damages: Vec<Damage>,
 }
 
-pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Result<(), Failure> {
-    let offline = open(directory)?;
+pub(super) fn check(
+    output: &mut Output,
+    env: &Env,
+    directory: &Path,
+    repair: bool,
+) -> Result<(), Failure> {
+    let offline = open(env, directory)?;
     let mut report = Report::default();
 
     for group in offline.groups().map_err(Error::from)? {
@@ -263,8 +268,8 @@ fn decide_prepared(
     mut log: BTreeMap<GroupId, RecoveredStream>,
     is_sound: bool,
 ) -> Result<Outcomes, Failure> {
-    let env = Env::real();
-    let cache = PageCache::for_process(&env, None);
+    let env = offline.env();
+    let cache = PageCache::for_process(env, None);
     let checkpoint = |group| Store::view_file(&**env.disk(), &offline.path(group), cache.clone());
     let has_prepared = |group: &GroupId| {
         checkpoint(*group).is_ok_and(|trees| prepared_writes(&trees).is_ok_and(|it| !it.is_empty()))

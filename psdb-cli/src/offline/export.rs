@@ -41,6 +41,7 @@ const UNDECIDED: &str = "their documents are exported as they were before";
 
 pub(super) fn export(
     output: &mut Output,
+    env: &Env,
     directory: &Path,
     file: &str,
     database: Option<&str>,
@@ -56,7 +57,7 @@ pub(super) fn export(
              .json",
         ));
     }
-    let mut source = Source::open(directory)?;
+    let mut source = Source::open(env, directory)?;
     let database = source.choose(output, database)?;
 
     let mut terminal = crate::output::terminal_at(file);
@@ -139,8 +140,8 @@ enum Found {
 type Visit<'a> = dyn FnMut(&Salvaged<Shard>, Vec<PreparedWrites>) -> Result<(), Failure> + 'a;
 
 impl Source {
-    fn open(directory: &Path) -> Result<Source, Failure> {
-        let offline = open(directory)?;
+    fn open(env: &Env, directory: &Path) -> Result<Source, Failure> {
+        let offline = open(env, directory)?;
         let mut damages = Vec::new();
         let log = read_log(&offline, &mut damages)?.map(|(_, streams)| streams);
         let is_log_lost = log.as_ref().is_none_or(BTreeMap::is_empty);

@@ -28,7 +28,7 @@ use psdb::{Error, GroupId};
 use crate::failure::Failure;
 use crate::output::{Json, Output};
 use crate::parse;
-use crate::settings::Format;
+use crate::settings::{Format, Settings};
 
 /// A command for a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,19 +71,30 @@ impl OfflineTask {
         }
     }
 
-    /// Runs the command. `database` is the name of the database to export.
+    /// Runs the command.
     ///
     /// # Errors
     ///
     /// The first damage that is left, and errors of the operating system.
-    pub(crate) fn run(&self, output: &mut Output, database: Option<&str>) -> Result<(), Failure> {
+    pub(crate) async fn run(
+        &self,
+        output: &mut Output,
+        settings: &Settings,
+    ) -> Result<(), Failure> {
+        let (OfflineTask::Check { directory, .. } | OfflineTask::Export { directory, .. }) = self;
+        let key = settings.keys.data.key_of(Path::new(directory)).await?;
+        let env = &key.into_iter().fold(Env::real(), Env::with_key);
         match self {
             OfflineTask::Check { directory, repair } => {
-                check::check(output, Path::new(directory), *repair)
+                check::check(output, env, Path::new(directory), *repair)
             }
-            OfflineTask::Export { directory, file } => {
-                export::export(output, Path::new(directory), file, database)
-            }
+            OfflineTask::Export { directory, file } => export::export(
+                output,
+                env,
+                Path::new(directory),
+                file,
+                settings.database.as_deref(),
+            ),
         }
     }
 }
@@ -103,14 +114,14 @@ fn wrong_number_of_names(names: &[&str], max_names: usize, usage: &'static str) 
     Failure::Usage { message, usage: Some(usage) }
 }
 
-fn open(directory: &Path) -> Result<Offline, Failure> {
+fn open(env: &Env, directory: &Path) -> Result<Offline, Failure> {
     if !directory.is_dir() {
         let error =
             std::io::Error::new(std::io::ErrorKind::NotFound, "the directory does not exist");
         let path = directory.display().to_string();
         return Err(Failure::File { action: "open", path, error });
     }
-    Ok(Offline::open(&Env::real(), directory).map_err(Error::from)?)
+    Ok(Offline::open(env, directory).map_err(Error::from)?)
 }
 
 /// Whether this directory is the only worker of `metadata`, as that of an embedded database is.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use psdb::client::BackupProgress;
-use psdb::cluster::{FailedCheck, PruneBackups, VerifiedBackup};
+use psdb::cluster::{FailedCheck, PruneBackups, VerifiedBackup, VerifyBackup};
 use psdb::{Cluster, Result};
 use tokio::sync::watch;
 
@@ -18,6 +18,7 @@ use crate::command::{Backup, Prune, Verify};
 use crate::failure::Failure;
 use crate::output::simple::{counted, plural};
 use crate::output::{Json, Output};
+use crate::settings::keys::KeySource;
 use crate::termination::GracefulStop;
 
 /// What all answers about a partial backup end with.
@@ -32,8 +33,8 @@ impl Runner {
                 self.restore(&directory, number, shards, databases).await
             }
             Backup::Abandon { .. } => self.abandon_restore().await,
-            Backup::Verify(trial) => verify(&mut self.output, &trial).await,
-            Backup::Prune(wanted) => prune(&mut self.output, &wanted).await,
+            Backup::Verify(trial) => verify(&mut self.output, &trial, &self.backup_key).await,
+            Backup::Prune(wanted) => prune(&mut self.output, &wanted, &self.backup_key).await,
         }
     }
 
@@ -45,11 +46,19 @@ impl Runner {
         }
         let (report, progress) = watch::channel(BackupProgress::default());
         let backup = self.client().backup_to(absolute(directory)?);
+        let key = self.backup_key.key_of(directory.as_ref()).await?;
+        let backup = key.into_iter().fold(backup, psdb::client::Backup::key);
         let backup = backup.on_progress(move |now| {
             report.send_replace(now);
         });
         let done = show(&mut self.output, "saved", progress, backup.into_future()).await?;
 
+        if done.exposes_encrypted_data {
+            self.output.note(
+                "warning: the database is encrypted, but this backup is not; for an encrypted one \
+                 use --backup-key-file and a new directory",
+            );
+        }
         let damaged: Vec<String> =
             done.damaged_files.iter().map(|file| file.display().to_string()).collect();
         for file in &damaged {
@@ -89,6 +98,8 @@ impl Runner {
             ("damaged_files", Json::List(damaged.iter().map(Json::text).collect())),
             ("spread_ms", millis(done.spread)),
             ("took_ms", millis(done.took)),
+            ("encrypted", Json::Bool(done.is_encrypted)),
+            ("exposes_encrypted_data", Json::Bool(done.exposes_encrypted_data)),
         ];
         self.output.answer("backup", &text, fields)
     }
@@ -102,6 +113,11 @@ impl Runner {
     ) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
         let restore = self.client().restore_from(readable(directory)?).databases(databases);
+        let key = match self.tried_key.take() {
+            Some(key) => Some(key),
+            None => self.backup_key.key_of(directory.as_ref()).await?,
+        };
+        let restore = key.into_iter().fold(restore, psdb::client::Restore::key);
         let mut restore = restore.on_progress(move |now| {
             report.send_replace(now);
         });
@@ -188,8 +204,10 @@ impl Runner {
 }
 
 /// Removes old backups. It needs no open database.
-pub(crate) async fn prune(output: &mut Output, wanted: &Prune) -> Done {
+pub(crate) async fn prune(output: &mut Output, wanted: &Prune, key: &KeySource) -> Done {
     let pruning = Cluster::prune_backups(readable(&wanted.directory)?);
+    let pruning =
+        key.key_of(wanted.directory.as_ref()).await?.into_iter().fold(pruning, PruneBackups::key);
     let pruning = wanted.keep.into_iter().fold(pruning, PruneBackups::keep);
     let done = wanted.older_than.into_iter().fold(pruning, PruneBackups::older_than).await?;
 
@@ -215,9 +233,11 @@ pub(crate) async fn prune(output: &mut Output, wanted: &Prune) -> Done {
 }
 
 /// Restores a backup for trial. It needs no open database.
-pub(crate) async fn verify(output: &mut Output, trial: &Verify) -> Done {
+pub(crate) async fn verify(output: &mut Output, trial: &Verify, key: &KeySource) -> Done {
     let (report, progress) = watch::channel(BackupProgress::default());
     let verification = Cluster::verify_backup(readable(&trial.directory)?);
+    let key = key.key_of(trial.directory.as_ref()).await?;
+    let verification = key.into_iter().fold(verification, VerifyBackup::key);
     let mut verification = verification.on_progress(move |now| {
         report.send_replace(now);
     });

@@ -425,7 +425,19 @@ fn disk_line(disks: &[NodeDisk]) -> Option<String> {
             format!(", compression {:.1}", sum(|disk| disk.page_bytes) as f64 / stored as f64)
         }
     };
-    Some(format!("disk       {} on {nodes}{ratio}", bytes(sum(|disk| disk.bytes))))
+    let names = |is_chosen: fn(&&NodeDisk) -> bool| {
+        disks.iter().filter(is_chosen).map(|disk| disk.name.as_str()).collect::<Vec<_>>()
+    };
+    let mut keys = match names(|disk| !disk.is_encrypted) {
+        plain if plain.is_empty() => "encrypted".to_owned(),
+        plain if plain.len() == disks.len() => "not encrypted".to_owned(),
+        plain => format!("encrypted except {}", plain.join(", ")),
+    };
+    let rotating = names(|disk| disk.is_rotating);
+    if !rotating.is_empty() {
+        keys = format!("{keys}; key rotating on {}", rotating.join(", "));
+    }
+    Some(format!("disk       {} on {nodes}{ratio}, {keys}", bytes(sum(|disk| disk.bytes))))
 }
 
 fn disk_object(disk: &NodeDisk) -> Json {
@@ -434,6 +446,8 @@ fn disk_object(disk: &NodeDisk) -> Json {
         ("bytes", disk.bytes.into()),
         ("page_bytes", disk.page_bytes.into()),
         ("compressed_bytes", disk.compressed_bytes.into()),
+        ("encrypted", Json::Bool(disk.is_encrypted)),
+        ("rotating", Json::Bool(disk.is_rotating)),
     ])
 }
 

@@ -10,7 +10,7 @@ use psdb::Client;
 use psdb::files::FileFormat;
 
 use super::{Done, Runner};
-use crate::command::{Command, Import, MemberChange};
+use crate::command::{Backup, Command, Import, MemberChange};
 use crate::connection::ShellConnection;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -35,12 +35,16 @@ impl Runner {
         }
 
         let mut tried = Ok(());
+        self.tried_key = None;
         // A transaction belongs to the cluster on which it began.
         if self.transaction_state().is_none() {
             self.connection.open_directory(false).await?;
             if let Some(settings) = self.connection.postponed()
                 && command.changes_an_empty_cluster()
             {
+                if let Command::Backup(Backup::Restore { directory, .. }) = command {
+                    self.tried_key = self.backup_key.key_of(directory.as_ref()).await?;
+                }
                 if self.can_try(command) {
                     tried = Box::pin(self.try_in_memory(settings, command.clone())).await;
                 }
@@ -91,6 +95,7 @@ impl Runner {
         let connection = ShellConnection::in_memory(settings).await?;
         let client = connection.client().clone();
         let mut runner = Runner::new(connection, output, self.database.clone(), self.stdin_taken);
+        runner.tried_key.clone_from(&self.tried_key);
 
         let has_stored = async {
             while !has_databases(&client).await {

@@ -50,6 +50,7 @@ use crate::failure::Failure;
 use crate::output::simple::paragraphs;
 use crate::output::{Json, Output};
 use crate::settings::DataLocation;
+use crate::settings::keys::KeySource;
 use crate::shell::confirm::PlanConsent;
 use crate::{help, manual, parameters};
 use transactions::ShellTransactions;
@@ -67,6 +68,9 @@ pub(crate) struct Runner {
     /// The values for names in lambdas.
     parameters: Parameters,
     consent: PlanConsent,
+    backup_key: KeySource,
+    /// The key with which the next restore was tried in memory, so that it is asked for once.
+    tried_key: Option<psdb::EncryptionKey>,
     transactions: ShellTransactions,
     /// The option with which another `psdb` opens the same databases, if one can.
     location: Option<String>,
@@ -109,6 +113,8 @@ impl Runner {
             stdin_taken,
             parameters: Parameters::default(),
             consent: PlanConsent::Missing,
+            backup_key: KeySource::default(),
+            tried_key: None,
             transactions: ShellTransactions::default(),
             location: None,
             lambdas: Vec::new(),
@@ -132,6 +138,11 @@ impl Runner {
     /// The same runner, with the way in which the user confirms a plan.
     pub(crate) fn with_consent(self, consent: PlanConsent) -> Runner {
         Runner { consent, ..self }
+    }
+
+    /// The same runner, with the source of the key of backups.
+    pub(crate) fn with_backup_key(self, backup_key: KeySource) -> Runner {
+        Runner { backup_key, ..self }
     }
 
     /// The current database.

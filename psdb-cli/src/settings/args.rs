@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use super::keys::KeyArguments;
 use super::security::SecurityArguments;
 use crate::help;
 
@@ -48,6 +49,8 @@ pub(crate) struct Common {
     /// Keep the database in DIR; without this option it is temporary [env: PSDB_DATA_DIR]
     #[arg(long, value_name = "DIR", global = true)]
     pub(crate) data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) keys: KeyArguments,
     /// Keep at most N bytes of a database on disk in memory; the default is a quarter of the memory
     /// [env: PSDB_CACHE_BYTES]
     #[arg(long, value_name = "N", global = true)]

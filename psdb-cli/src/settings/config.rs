@@ -32,6 +32,8 @@ pub(crate) struct Config {
     pub(crate) masters: Option<Vec<String>>,
     /// The directory of an embedded database.
     pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) encryption_key_file: Option<PathBuf>,
+    pub(crate) backup_key_file: Option<PathBuf>,
     pub(crate) cache_bytes: Option<u64>,
     pub(crate) database: Option<String>,
     pub(crate) output: Option<String>,
@@ -48,7 +50,7 @@ pub(crate) struct Config {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[allow(dead_code, reason = "only the names of a node's settings are checked")]
-struct File {
+struct Document {
     client: Option<Config>,
     relative_to: Option<String>,
     node_id: Option<IgnoredAny>,
@@ -69,6 +71,7 @@ struct File {
     capacity: Option<IgnoredAny>,
     workers: Option<IgnoredAny>,
     data_dir: Option<IgnoredAny>,
+    encryption_key_file: Option<IgnoredAny>,
     cache_bytes: Option<IgnoredAny>,
     scrub_pause: Option<IgnoredAny>,
     spill_after_bytes: Option<IgnoredAny>,
@@ -114,11 +117,30 @@ impl Config {
 
     fn parse(text: &str, path: &Path) -> Result<Config, Failure> {
         let mistake = |reason: &str| Failure::usage(format!("{}: {reason}", path.display()));
-        let file: File =
+        let file: Document =
             toml::from_str(text).map_err(|error| mistake(error.to_string().trim_end()))?;
         let mut config = file.client.unwrap_or_default();
-        let Config { data_dir, ca, cert, key, password_file, token_file, .. } = &mut config;
-        let paths = [data_dir, ca, cert, key, password_file, token_file];
+        let Config {
+            data_dir,
+            ca,
+            cert,
+            key,
+            password_file,
+            token_file,
+            encryption_key_file,
+            backup_key_file,
+            ..
+        } = &mut config;
+        let paths = [
+            data_dir,
+            ca,
+            cert,
+            key,
+            password_file,
+            token_file,
+            encryption_key_file,
+            backup_key_file,
+        ];
         psdb::relative_to::resolve(file.relative_to.as_deref(), path, paths)
             .map_err(|reason| mistake(&reason))?;
         if config.masters.is_some() && config.data_dir.is_some() {

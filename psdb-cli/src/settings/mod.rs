@@ -1,11 +1,12 @@
 //! The settings of one run of `psdb`, from flags, environment, `psdb.toml` and terminal.
 //!
 //! A flag wins over the environment, the environment over `psdb.toml`, and that over the default.
-//! An empty environment variable counts as unset. [`Settings::resolve`] is a pure function: it gets
-//! the environment and the terminal as arguments, so tests need no process.
+//! An empty environment variable counts as unset, except for `keys`. [`Settings::resolve`] is a
+//! pure function: it gets the environment and the terminal as arguments, so tests need no process.
 
 pub(super) mod args;
 pub(super) mod config;
+pub(crate) mod keys;
 pub(crate) mod security;
 
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use crate::failure::Failure;
 use crate::output::{DEFAULT_PAGER, ScreenSize};
 use args::{CliAction, CliArguments, Dev, DevAction, When};
 use config::Config;
+use keys::Keys;
 use security::Security;
 
 /// The format of answers.
@@ -138,6 +140,7 @@ pub(crate) struct Settings {
     /// The size of the page cache of a database in this process; `None` for the default.
     pub(crate) cache_bytes: Option<u64>,
     pub(crate) security: Security,
+    pub(crate) keys: Keys,
     pub(crate) input: CommandInput,
     pub(crate) database: Option<String>,
     pub(crate) format: Format,
@@ -175,6 +178,7 @@ impl Settings {
         let environment = |name: &str| environment(name).filter(|value| !value.is_empty());
         let CliArguments { common, masters, security, action } = arguments;
         let security = Security::resolve(security, &environment, &config);
+        let keys = Keys::resolve(common.keys, &config, terminal.stderr);
         let (dev, command) = match action {
             Some(CliAction::Command(words)) => (None, Some(words)),
             Some(CliAction::Dev(mut dev)) => {
@@ -218,6 +222,7 @@ impl Settings {
             location,
             cache_bytes,
             security,
+            keys,
             database: database.or(config.database),
             format,
             keep_going: common.keep_going,

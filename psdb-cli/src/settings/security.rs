@@ -148,7 +148,7 @@ fn first_line(file: &Path) -> Result<Hidden<String>, Failure> {
 }
 
 /// Asks on the terminal, without showing what is typed.
-async fn prompt(question: String) -> Result<Hidden<String>, Failure> {
+pub(super) async fn prompt(question: String) -> Result<Hidden<String>, Failure> {
     let typed = tokio::task::spawn_blocking(move || rpassword::prompt_password(question)).await;
     match typed {
         Ok(Ok(password)) => Ok(Hidden(password)),

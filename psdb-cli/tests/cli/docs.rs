@@ -273,6 +273,7 @@ fn errors() -> Vec<Error> {
         Error::RuleNotFound { name: text() },
         Error::FeedOff { database: text() },
         Error::FeedGap { reason: text() },
+        Error::WrongKey { path: "d".into(), reason: "r".into() },
         Error::AcrossClear { time: psdb::Timestamp(1) },
         Error::InvalidFeedToken { reason: text() },
     ]

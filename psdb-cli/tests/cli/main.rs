@@ -11,6 +11,7 @@ mod constraints;
 mod crash;
 mod dev;
 mod docs;
+mod encryption;
 mod exit_codes;
 mod explain;
 #[cfg(unix)]
