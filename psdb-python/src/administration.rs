@@ -62,6 +62,8 @@ impl Administration {
                     "bytes": it.bytes,
                     "page_bytes": it.page_bytes,
                     "compressed_bytes": it.compressed_bytes,
+                    "encrypted": it.is_encrypted,
+                    "rotating": it.is_rotating,
                 })
             });
 

@@ -19,6 +19,7 @@ use crate::call::Call;
 use crate::client::Client;
 use crate::failure::{self, OrRaise as _, refused};
 use crate::input::Seconds;
+use crate::keys::Key;
 use crate::mutex::Mutex;
 use crate::process::{Local, Process};
 use crate::reply::Reply;
@@ -38,6 +39,7 @@ enum Place {
     Directory {
         path: PathBuf,
         cache_bytes: Option<u64>,
+        key: Option<Key>,
         number: Option<u64>,
     },
     Memory,
@@ -59,14 +61,19 @@ pub(crate) struct Opened {
 
 /// What runs the database.
 pub(crate) enum Host {
-    Directory(Shared),
+    Directory(Box<Shared>),
     Here(Cluster),
     Remote,
 }
 
 #[pyfunction]
-pub(crate) fn open(py: Python<'_>, path: PathBuf, cache_bytes: Option<u64>) -> PyResult<Call> {
-    Place::Directory { path: std::path::absolute(path)?, cache_bytes, number: None }
+pub(crate) fn open(
+    py: Python<'_>,
+    path: PathBuf,
+    cache_bytes: Option<u64>,
+    key: Option<Key>,
+) -> PyResult<Call> {
+    Place::Directory { path: std::path::absolute(path)?, cache_bytes, key, number: None }
         .first_opening(py)
 }
 
@@ -136,7 +143,7 @@ impl Place {
     async fn open(self, timeout: Option<Duration>) -> psdb::Result<Opened> {
         let here = |cluster: Cluster| (cluster.client(), Host::Here(cluster));
         let (client, host) = match self {
-            Place::Directory { path, cache_bytes, number } => {
+            Place::Directory { path, cache_bytes, key, number } => {
                 if number.is_some() && number_of(&path).await? != number {
                     return Err(psdb::Error::WrongIdentity {
                         path: path.display().to_string(),
@@ -147,8 +154,12 @@ impl Place {
                 }
                 let usual = ClientOptions::default();
                 let client = ClientOptions { timeout: timeout.unwrap_or(usual.timeout), ..usual };
-                let shared = psdb::open_with(path, OpenOptions { cache_bytes, client }).await?;
-                (shared.client().with_timeout(usual.timeout), Host::Directory(shared))
+                let options = OpenOptions { cache_bytes, client };
+                let shared = match key {
+                    Some(Key(key)) => psdb::open_encrypted(path, key, options).await?,
+                    None => psdb::open_with(path, options).await?,
+                };
+                (shared.client().with_timeout(usual.timeout), Host::Directory(Box::new(shared)))
             }
             Place::Memory => here(Cluster::memory().await?),
             Place::Nodes { masters, workers, shards, replicas } => {

@@ -15,6 +15,7 @@ use crate::call::{Answer, Call};
 use crate::client::Client;
 use crate::failure::{Failure, OrRaise as _, refused};
 use crate::input::Seconds;
+use crate::keys::Key;
 use crate::process::Process;
 use crate::reply::{Reply, data};
 use crate::specs::Steps;
@@ -125,9 +126,10 @@ impl Files {
         }))
     }
 
-    fn backup(&self, py: Python<'_>, directory: PathBuf) -> PyResult<Call> {
+    fn backup(&self, py: Python<'_>, directory: PathBuf, key: Option<Key>) -> PyResult<Call> {
         self.0.call(py, async move |client| {
-            let done = client.backup_to(directory).await?;
+            let done =
+                key.into_iter().fold(client.backup_to(directory), |it, key| it.key(key.0)).await?;
             let damaged = done.damaged_files.iter().map(|path| path.display().to_string());
             Ok(data!({
                 "number": done.number,
@@ -138,6 +140,8 @@ impl Files {
                 "bytes": done.bytes,
                 "written_bytes": done.written_bytes,
                 "damaged_files": damaged.collect::<Vec<_>>(),
+                "encrypted": done.is_encrypted,
+                "exposes_encrypted_data": done.exposes_encrypted_data,
             }))
         })
     }
@@ -149,9 +153,11 @@ impl Files {
         number: Option<u64>,
         shards: Option<u32>,
         databases: Vec<String>,
+        key: Option<Key>,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let restore = client.restore_from(directory).databases(databases);
+            let restore = key.into_iter().fold(restore, |it, key| it.key(key.0));
             let restore = shards.into_iter().fold(restore, psdb::client::Restore::shards);
             let done = number.into_iter().fold(restore, psdb::client::Restore::number).await?;
             let fewer: Vec<&String> = done.with_fewer_shards.iter().map(|(name, _)| name).collect();
@@ -182,9 +188,11 @@ pub(crate) fn prune_backups(
     directory: PathBuf,
     keep: Option<u64>,
     older_than: Option<Seconds>,
+    key: Option<Key>,
 ) -> PyResult<Call> {
     Ok(Call::new(Process::current(py)?, async move {
         let pruning = keep.into_iter().fold(Cluster::prune_backups(directory), PruneBackups::keep);
+        let pruning = key.into_iter().fold(pruning, |it, key| it.key(key.0));
         let done = older_than.into_iter().fold(pruning, |it, age| it.older_than(age.0)).await?;
         Ok(data!({
             "removed": done.removed,
@@ -196,9 +204,16 @@ pub(crate) fn prune_backups(
 }
 
 #[pyfunction]
-pub(crate) fn verify_backup(py: Python<'_>, directory: PathBuf) -> PyResult<Call> {
+pub(crate) fn verify_backup(
+    py: Python<'_>,
+    directory: PathBuf,
+    key: Option<Key>,
+) -> PyResult<Call> {
     Ok(Call::new(Process::current(py)?, async move {
-        let done = Cluster::verify_backup(directory).await?;
+        let done = key
+            .into_iter()
+            .fold(Cluster::verify_backup(directory), |it, key| it.key(key.0))
+            .await?;
         let databases = done.databases.iter().map(|(name, count)| (name.clone(), json!(count)));
         Ok(data!({
             "number": done.number,

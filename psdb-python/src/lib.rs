@@ -30,6 +30,7 @@ mod feeds;
 mod files;
 mod forks;
 mod input;
+mod keys;
 mod known_texts;
 mod locks;
 mod mutex;
@@ -71,6 +72,10 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(connection::memory, module)?)?;
     module.add_function(wrap_pyfunction!(connection::cluster, module)?)?;
     module.add_function(wrap_pyfunction!(connection::connect, module)?)?;
+    module.add_class::<keys::Key>()?;
+    module.add_function(wrap_pyfunction!(keys::key, module)?)?;
+    module.add_function(wrap_pyfunction!(keys::key_from_file, module)?)?;
+    module.add_function(wrap_pyfunction!(keys::rotate_key, module)?)?;
     module.add_function(wrap_pyfunction!(files::prune_backups, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;

@@ -43,6 +43,7 @@ from ._errors import (
     Unavailable,
     UniqueViolation,
     VersionConflict,
+    WrongKey,
 )
 from ._events import Batch, Event
 from ._feed import Feed
@@ -66,11 +67,13 @@ open = _opener.open
 memory = _opener.memory
 connect = _opener.connect
 cluster = _opener.cluster
+rotate_key = _opener.rotate_key
 verify_backup = _opener.verify_backup
 prune_backups = _opener.prune_backups
 
 __all__ = [
     "AcrossClear",
+    "WrongKey",
     "AlreadyExists",
     "Batch",
     "Client",
@@ -120,5 +123,6 @@ __all__ = [
     "memory",
     "open",
     "prune_backups",
+    "rotate_key",
     "verify_backup",
 ]

@@ -9,6 +9,7 @@ from . import _native
 from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, several
 from ._database import Database
 from ._files import ImportOptions, import_options, imported
+from ._keys import native_key
 from ._lock import Lock
 from ._reports import (
     BackupReport,
@@ -23,6 +24,7 @@ from ._reports import (
 from ._runner import need_async, need_blocking, nothing
 from ._transaction import Scope, Snapshot, Transaction, run_until_it_counts
 from ._users import Users
+from ._warnings import warn
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -133,9 +135,17 @@ class Client(Scope):
         call = _native.Files(self._client).import_file(None, path, import_options(options))
         return self._run(call, imported)
 
-    def backup(self, directory: Path) -> BackupReport:
-        """Adds a consistent backup of all databases to a directory, while others write."""
-        return self._run(_native.Files(self._client).backup(directory))
+    def backup(
+        self, directory: Path, *, key: str | bytes | None = None, key_file: Path | None = None
+    ) -> BackupReport:
+        """Adds a consistent backup of all databases to a directory, while others write.
+
+        It is encrypted only with a `key` or `key_file` of its own.
+        """
+        return self._run(
+            _native.Files(self._client).backup(directory, native_key(key, key_file)),
+            _warn_if_exposed,
+        )
 
     def restore(
         self,
@@ -144,13 +154,17 @@ class Client(Scope):
         databases: Iterable[str] = (),
         number: int | None = None,
         shards: int | None = None,
+        key: str | bytes | None = None,
+        key_file: Path | None = None,
     ) -> RestoreReport:
         """Restores some databases or all, from the backup with this number or the newest.
 
         Each database gets `shards` shards, or as many as it had.
         """
         files = _native.Files(self._client)
-        return self._run(files.restore(directory, number, shards, several(databases)))
+        return self._run(
+            files.restore(directory, number, shards, several(databases), native_key(key, key_file))
+        )
 
     def abandon_restore(self) -> list[str]:
         """Deletes the databases of a restore that was interrupted, and returns their names."""
@@ -269,3 +283,9 @@ class Cluster(Client):
     def heal(self) -> None:
         """Ends all faults of the network, and all pauses."""
         return self._run(_native.Faults(self._client).heal(), nothing)
+
+
+def _warn_if_exposed(backup: BackupReport) -> BackupReport:
+    if backup["exposes_encrypted_data"]:
+        warn("the database is encrypted, but its backup has no key", UserWarning)
+    return backup

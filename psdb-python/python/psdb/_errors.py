@@ -84,6 +84,10 @@ class FeedGap(FailedPrecondition):
     """The feed does not have all changes since that token or time. Begin with a snapshot."""
 
 
+class WrongKey(FailedPrecondition):
+    """The key of a directory is wrong or missing, or the directory is not encrypted."""
+
+
 class AcrossClear(FailedPrecondition):
     """The database was cleared after that time. An undo or a copy cannot go back further."""
 
@@ -154,6 +158,7 @@ _BY_REASON: dict[str, type[Error]] = {
     "INVALID_FEED_TOKEN": InvalidFeedToken,
     "FEED_OFF": FeedOff,
     "FEED_GAP": FeedGap,
+    "WRONG_KEY": WrongKey,
     "ACROSS_CLEAR": AcrossClear,
     "PARTLY_DONE": PartlyDone,
 }

@@ -8,6 +8,7 @@ from . import _native
 from ._arguments import Path, Seconds
 from ._client import Client, Cluster
 from ._errors import InvalidArgument
+from ._keys import native_key
 from ._reports import PrunedBackups, VerifiedBackup
 from ._runner import Runner
 
@@ -18,18 +19,28 @@ class Opener:
     def __init__(self, run: Runner) -> None:
         self._run = run
 
-    def open(self, path: Path, *, cache_bytes: int | None = None) -> Client:
+    def open(
+        self,
+        path: Path,
+        *,
+        cache_bytes: int | None = None,
+        key: str | bytes | None = None,
+        key_file: Path | None = None,
+    ) -> Client:
         """Opens the database in a directory, and creates it if necessary.
 
         Several processes can open the same directory. The first runs the database, with a page
         cache of `cache_bytes`. When it ends, another takes over.
+
+        With `key` or `key_file`, a new directory is encrypted, and an existing one must have that
+        key. A lost key is lost data.
         """
         name = os.path.expanduser(path)
         if name == ":memory:" or "://" in name:
             raise InvalidArgument("psdb.open takes a directory; use psdb.memory or psdb.connect")
         if os.path.isfile(name):
             raise InvalidArgument(f"{name!r} is a file; a database is a directory")
-        return self._run(_native.open(name, cache_bytes), self._client)
+        return self._run(_native.open(name, cache_bytes, native_key(key, key_file)), self._client)
 
     def memory(self) -> Client:
         """Returns a new, empty database that is gone when it is closed."""
@@ -65,15 +76,43 @@ class Opener:
         call = _native.cluster(masters, workers, shards, replicas)
         return self._run(call, lambda client: Cluster(self._run, client))
 
-    def verify_backup(self, directory: Path) -> VerifiedBackup:
+    def verify_backup(
+        self, directory: Path, *, key: str | bytes | None = None, key_file: Path | None = None
+    ) -> VerifiedBackup:
         """Restores the newest backup of a directory into memory, to prove that it is whole."""
-        return self._run(_native.verify_backup(directory))
+        return self._run(_native.verify_backup(directory, native_key(key, key_file)))
 
     def prune_backups(
-        self, directory: Path, *, keep: int | None = None, older_than: Seconds | None = None
+        self,
+        directory: Path,
+        *,
+        keep: int | None = None,
+        older_than: Seconds | None = None,
+        key: str | bytes | None = None,
+        key_file: Path | None = None,
     ) -> PrunedBackups:
         """Removes the backups that are not among the newest `keep`, and older than `older_than`."""
-        return self._run(_native.prune_backups(directory, keep, older_than))
+        return self._run(
+            _native.prune_backups(directory, keep, older_than, native_key(key, key_file))
+        )
+
+    def rotate_key(
+        self,
+        directory: Path,
+        *,
+        key: str | bytes | None = None,
+        key_file: Path | None = None,
+        new_key: str | bytes | None = None,
+        new_key_file: Path | None = None,
+    ) -> int:
+        """Gives an encrypted directory a new data key, also while it is open. Returns its number.
+
+        With `new_key` or `new_key_file`, only that key opens the directory from now on.
+        """
+        present, new = native_key(key, key_file), native_key(new_key, new_key_file)
+        if present is None:
+            raise InvalidArgument("give the present key or its file")
+        return self._run(_native.rotate_key(os.path.expanduser(directory), present, new))
 
     def _client(self, client: _native.Client) -> Client:
         return Client(self._run, client)

@@ -179,6 +179,8 @@ class NodeDisk(TypedDict):
     bytes: int
     page_bytes: int
     compressed_bytes: int
+    encrypted: bool
+    rotating: bool
 
 
 class Status(TypedDict):
@@ -257,6 +259,8 @@ class BackupReport(TypedDict):
     bytes: int
     written_bytes: int
     damaged_files: list[str]
+    encrypted: bool
+    exposes_encrypted_data: bool
 
 
 class RestoreReport(TypedDict):

@@ -27,6 +27,7 @@ open = _opener.open
 memory = _opener.memory
 connect = _opener.connect
 cluster = _opener.cluster
+rotate_key = _opener.rotate_key
 verify_backup = _opener.verify_backup
 prune_backups = _opener.prune_backups
 
@@ -46,5 +47,6 @@ __all__ = [
     "memory",
     "open",
     "prune_backups",
+    "rotate_key",
     "verify_backup",
 ]
