@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::disk_full::limit_disk;
 use crate::eventually;
+use crate::support::keys::key;
 use crate::support::noise::noise;
 
 /// The size of each disk. Its reserve is 1.5 MiB.
@@ -74,22 +75,24 @@ fn is_full(error: &Error) -> bool {
 }
 
 impl Run {
-    /// The lowest bits of the seed choose a unique index or expiry, and a feed.
+    /// The lowest bits of the seed choose a unique index or expiry, a feed, and encryption.
     async fn start(shape: Shape, seed: u64) -> Run {
         let dice = Env::simulated(seed ^ 0x51, SimDisk::new());
         let cache_bytes = [4 << 20, 256 << 20][dice.random_below(2) as usize];
         let mut disks = Vec::new();
+        let key = (seed % 8 == 3 || seed % 8 > 4).then(|| key("full")).into_iter();
         let cluster = match shape {
             Shape::Embedded => {
                 random::seed_thread(seed);
                 let disk = SimDisk::with_seed(seed);
                 disk.set_capacity(Some(CAPACITY));
                 disks.push(("node-1".to_owned(), disk.clone()));
-                let env = Env::simulated(seed, disk);
+                let env = key.fold(Env::simulated(seed, disk), Env::with_key);
                 Cluster::open_with_cache(env, "/d", cache_bytes).await.expect("opens")
             }
             Shape::Workers(count) => {
                 let builder = Cluster::builder().masters(1).workers(count).shards(2).seed(seed);
+                let builder = key.fold(builder, psdb_core::ClusterBuilder::key);
                 let cluster = builder.cache_bytes(cache_bytes).start().await.expect("starts");
                 for name in (1..=count).map(|n| format!("worker-{n}")) {
                     let disk = limit_disk(&cluster, &name, CAPACITY).await;

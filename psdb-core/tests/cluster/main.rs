@@ -23,6 +23,7 @@ mod disk_full;
 mod document_limits;
 mod duplicates;
 mod elections;
+mod encryption;
 mod expiry;
 mod failover;
 mod feed;

@@ -12,7 +12,8 @@
 //! a transaction in its checkpoint and one in its log, and `feed.token` is from before both.
 //! `level-5/` has a database that was killed after writes with idempotency keys, a cluster that
 //! has lost two workers, before and after its recovery, and a feed with a token of version 2. Its
-//! `vectors/` has page files of version 2 and documents of version 3.
+//! `vectors/` has page files of version 2 and documents of version 3. Its `encrypted/` was killed
+//! with entries in its log, and got a second data key then. Its `backup/` is encrypted too.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -53,6 +54,7 @@ use self::expected::{check_content, check_database, lines, names};
 use self::nodes::Nodes;
 use crate::compression::check_vectors;
 use crate::feed::{events, short};
+use crate::support::keys::algorithms::Standard;
 
 /// Checks that every page and entry is undamaged, and that the indexes match the documents.
 fn check_files(directory: &Path) {
@@ -410,4 +412,20 @@ async fn compressed_pages_and_packed_floats_are_read() -> Result<(), Error> {
     cluster.close().await?;
     check_files(&directory);
     Ok(())
+}
+
+#[tokio::test]
+async fn an_encrypted_directory_and_its_backup_are_read() -> Result<(), Error> {
+    let place = unpack("level-5/encrypted.tar.xz");
+    let key = psdb_core::EncryptionKey::new(&Standard, "correct horse".into(), || None);
+    let backup = Cluster::verify_backup(place.path().join("backup")).key(key.clone()).await?;
+    assert_eq!(backup.databases, [("notes".to_owned(), 100)]);
+
+    let env = Env::real().with_key(key);
+    let cluster = Cluster::open_in(env, place.path().join("encrypted")).await?;
+    let notes = cluster.client().database("notes");
+    notes.insert_one(&json!({"n": 0, "text": ""})).await?;
+    assert_eq!(cluster.client().compact().await?[0].note, None);
+    assert_eq!(notes.count("lambda d: len(d['text']) == d['n']").await?.count, 111);
+    cluster.close().await
 }

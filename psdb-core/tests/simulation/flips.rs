@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::World;
 use psdb_core::env::{Disk, OpenMode, SimDisk, Task};
-use psdb_core::storage::{PageCache, Store};
+use psdb_core::storage::{PageCache, Store, keyring_of};
 
 use crate::{Setting, eventually};
 
@@ -55,7 +56,12 @@ pub(crate) async fn judge(setting: &Setting, flips: Task<(u64, Repairs)>, scrub_
     eventually(setting, "all page files are whole", async || {
         for (node, figures) in setting.cluster.repairs().await {
             let disk = setting.cluster.fail_disk(&node).await.expect("it runs").backup();
-            let are_whole = page_files(&disk, &node).iter().all(|path| is_whole(&disk, path));
+            let env = setting.cluster.env().with_disk(Arc::new(disk.clone()));
+            let env = env.with_keyring(
+                keyring_of(&env, &Path::new("/psdb").join(&node)).expect("it has its key"),
+            );
+            let are_whole =
+                page_files(&disk, &node).iter().all(|path| is_whole(&**env.disk(), path));
             if !are_whole || !figures.damaged_files.is_empty() {
                 return false;
             }
@@ -146,7 +152,7 @@ fn flip(
     file.write_at(&[byte[0] ^ (1 << draw(8))], offset)
 }
 
-fn is_whole(disk: &SimDisk, path: &Path) -> bool {
+fn is_whole(disk: &dyn Disk, path: &Path) -> bool {
     Store::view_file(disk, path, PageCache::new(1 << 20))
         .is_ok_and(|trees| trees.trees().all(|tree| trees.iter(tree).all(|entry| entry.is_ok())))
 }

@@ -34,7 +34,12 @@ struct Operator {
 
 pub(crate) async fn health_workload(world: World) {
     let raft = if world.random_below(2) == 0 { short_logs() } else { RaftConfig::default() };
-    let builder = world.cluster().masters(3).workers(3).replicas(3).shards(SHARDS).raft(raft);
+    let builder = crate::encryption::cluster(&world)
+        .masters(3)
+        .workers(3)
+        .replicas(3)
+        .shards(SHARDS)
+        .raft(raft);
     let scrub_pause = Duration::from_secs(1 << world.random_below(10));
     let cluster = builder.scrub_pause(scrub_pause).start().await.expect("starts");
     let client = cluster.client_named("outside").with_timeout(RECOVERY);

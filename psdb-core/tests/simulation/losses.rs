@@ -32,7 +32,8 @@ const SAFE: u64 = 5;
 pub(crate) async fn loss_workload(world: World) {
     let has_short_logs = world.random_below(2) == 0;
     let raft = if has_short_logs { short_logs() } else { RaftConfig::default() };
-    let builder = world.cluster().masters(3).workers(3).replicas(3).shards(3).raft(raft);
+    let builder =
+        crate::encryption::cluster(&world).masters(3).workers(3).replicas(3).shards(3).raft(raft);
     let cluster = builder.start().await.expect("starts");
     let client = cluster.client_named("outside").with_timeout(RECOVERY);
     let notes = client.create_database("notes").shards(3).await.expect("creates");

@@ -16,6 +16,7 @@
 //! | `catalog` | databases exist from their creation to their deletion |
 //! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
 //! | `flips` | all of that with damaged pages and logs on a minority, and all replicas become whole |
+//! | `encryption` | no plain text reaches the disk of an encrypted node, and rotations end |
 //! | `terms` | a master remembers its votes |
 //!
 //! `transactions` is a simulation of its own kind, for transactions and constraints, `feed` is one
@@ -29,6 +30,7 @@ mod claims;
 mod compactions;
 mod counter;
 mod documents;
+mod encryption;
 mod feed;
 mod flips;
 mod health;
@@ -185,7 +187,7 @@ fn short_logs() -> RaftConfig {
 
 /// One seed: clients of several kinds, and faults.
 pub(crate) async fn mixed_workload(world: World) {
-    let builder = world.cluster().masters(3).workers(3).replicas(3);
+    let builder = encryption::cluster(&world).masters(3).workers(3).replicas(3);
     // With short logs, replicas that were down get snapshots. With a small cache, pages are read
     // from the disks.
     let has_short_logs = world.random_below(2) == 0;
@@ -242,6 +244,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let slow_reader = if has_slow_reader { Some(slow_reader::start(&setting).await) } else { None };
     let members = changes.then(|| members::start(&setting));
     let compactions = compactions::start(&setting);
+    let secrets = encryption::start(&setting);
 
     // Some faults last much longer than an election.
     let longest = Duration::from_secs(4 << world.random_below(2));
@@ -262,6 +265,7 @@ pub(crate) async fn mixed_workload(world: World) {
         .chain(lookups)
         .chain(members)
         .chain(compactions)
+        .chain(secrets)
         .chain(slow_reader)
         .chain([terms, activity])
     {
@@ -274,6 +278,7 @@ pub(crate) async fn mixed_workload(world: World) {
     if let Some(flips) = flips {
         flips::judge(&setting, flips, scrub_pause).await;
     }
+    encryption::judge(&setting).await;
     counter.judge(&setting).await;
     if let Some(registers) = registers {
         registers.judge(&setting).await;

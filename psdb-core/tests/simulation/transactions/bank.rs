@@ -10,11 +10,13 @@ use std::task::Poll;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, maybe_done};
 use psdb_core::Client;
+use psdb_core::client::{Backup, Restore};
 use psdb_core::env::{Disk as _, SimDisk};
 use psdb_core::testing::bank_workload::Bank;
 
 use super::stage::{Stage, embedded};
 use crate::assert_no_mistake;
+use crate::encryption::key;
 
 const DATABASE: &str = "bank";
 const DIRECTORY: &str = "/backup";
@@ -40,6 +42,7 @@ pub(super) async fn run(stage: &Stage) {
             stage.setting.pause(100).await;
             let disk = Arc::new(SimDisk::new());
             let backup = stage.client().backup_to(DIRECTORY).on_disk(disk.clone());
+            let backup = key(world).into_iter().fold(backup, Backup::key);
             let mut backup = maybe_done(backup.into_future());
             let is_aimed = !stage.is_embedded && stage.one_in(2);
             if is_aimed {
@@ -69,7 +72,8 @@ pub(super) async fn run(stage: &Stage) {
     let restored = embedded(world, &SimDisk::new()).await;
     for disk in backups {
         let client = restored.client();
-        client.restore_from(DIRECTORY).databases([DATABASE]).on_disk(disk).await.expect("restores");
+        let restore = client.restore_from(DIRECTORY).databases([DATABASE]).on_disk(disk);
+        key(world).into_iter().fold(restore, Restore::key).await.expect("restores");
         bank.audit("a backup", &client.database(DATABASE)).await.expect("finds");
         client.delete_database(DATABASE).await.expect("deletes");
     }

@@ -52,6 +52,7 @@ pub(crate) struct Stage {
 /// Opens an embedded database. If its disk takes no time, a lone write syncs on its own thread.
 pub(crate) async fn embedded(world: &World, disk: &SimDisk) -> Cluster {
     let env = world.env().with_disk(Arc::new(disk.clone()));
+    let env = crate::encryption::key(world).into_iter().fold(env, psdb_core::env::Env::with_key);
     let cluster = Cluster::open_in(env, "/embedded").await.expect("opens");
     disk.set_latency(Duration::from_millis(2 * world.random_below(2)));
     cluster
@@ -87,7 +88,8 @@ impl Stage {
         let cluster = if is_embedded {
             embedded(&world, &disk).await
         } else {
-            let builder = world.cluster().masters(1).workers(3).replicas(3).shards(SHARDS);
+            let builder =
+                crate::encryption::cluster(&world).masters(1).workers(3).replicas(3).shards(SHARDS);
             // Then many checkpoints and snapshots have undecided transactions.
             let has_short_logs = world.random_below(2) == 0;
             let raft = RaftConfig { snapshot_after: 20, ..short_logs() };
