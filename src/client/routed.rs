@@ -255,6 +255,10 @@ impl Transport for Routed {
         let to = to.clone();
         Box::pin(async move { self.exchange(&to, message).await })
     }
+
+    fn known_masters(&self) -> Vec<Address> {
+        self.known.book.masters()
+    }
 }
 
 impl fmt::Debug for Routed {

@@ -163,24 +163,8 @@ impl LeaderCaller {
     ) -> Result<A> {
         let target = Target { what, service, group };
         let deadline = self.env.instant() + timeout;
-        let body = frame::encode(request);
-        self.call_knowing(target, candidates, &body, deadline, &mut Attempts::default()).await
-    }
-
-    /// As [`LeaderCaller::call`] for an encoded request. Notes each attempt in `attempts`.
-    ///
-    /// # Errors
-    ///
-    /// As for [`LeaderCaller::call`]. The outcome in the error is that of the last attempt;
-    /// [`Attempts::conclude`] makes it cover all attempts.
-    pub(crate) async fn call_knowing<A: DeserializeOwned>(
-        &self,
-        target: Target<'_>,
-        candidates: &[Address],
-        body: &Bytes,
-        deadline: Instant,
-        attempts: &mut Attempts,
-    ) -> Result<A> {
+        let body = &frame::encode(request);
+        let attempts = &mut Attempts::default();
         loop {
             let called = self.try_call(target, candidates, body, deadline, ATTEMPT, attempts).await;
             match called {

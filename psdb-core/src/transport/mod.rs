@@ -138,6 +138,12 @@ pub trait Transport: Debug + Send + Sync + 'static {
         Box::pin(std::future::pending())
     }
 
+    /// Returns the masters that this transport has heard of by itself. The default knows none.
+    #[doc(hidden)]
+    fn known_masters(&self) -> Vec<Address> {
+        Vec::new()
+    }
+
     /// Returns whether all replies come from this process. Then the documents in them need no
     /// check.
     fn is_within_process(&self) -> bool {

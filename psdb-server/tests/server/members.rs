@@ -79,6 +79,43 @@ async fn workers_and_masters_come_and_go() {
     client.create_database("after").await.expect("the masters take changes");
 }
 
+/// The manual's way to encrypt a cluster. A client that was idle meanwhile knows only old nodes.
+#[tokio::test(flavor = "multi_thread")]
+async fn all_nodes_are_replaced_by_encrypted_ones() {
+    let mut cluster = Processes::start(1, 1, 1).await;
+    cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    let key = cluster.directory().join("key");
+    std::fs::write(&key, "correct horse").expect("writes");
+    let [(mut master, at), (mut worker, _)] = ["m2", "w2"].map(|it| cluster.describe_newcomer(it));
+    let url = format!("{},{}", cluster.clients["m1"], at.clients);
+    let idle = psdb::connect(&url).await.expect("connects").database("notes");
+    idle.insert_json("{}").await.expect("inserts");
+
+    for node in [&mut master, &mut worker] {
+        node.add_flags(&["--encryption-key-file", key.to_str().expect("UTF-8")]);
+        node.start().await;
+    }
+    let admin = psdb::connect(&url).await.expect("connects");
+    eventually("m2 votes", CHANGE_TIMEOUT, || admin.add_master("m2", at.peers.as_str().into()))
+        .await;
+    eventually("w1 drains", CHANGE_TIMEOUT, || admin.drain_worker("w1", true)).await;
+    eventually("w1 is removed", CHANGE_TIMEOUT, || admin.remove_worker("w1")).await;
+    cluster.node("w1").kill();
+    eventually("m1 is removed", CHANGE_TIMEOUT, || admin.remove_master("m1")).await;
+    cluster.node("m1").kill();
+
+    assert_eq!(eventually("it finds them", CHANGE_TIMEOUT, || idle.count_all()).await.count, 1);
+    eventually("both are encrypted", CHANGE_TIMEOUT, || async {
+        let disks = admin.status().await.map(|status| status.disks).unwrap_or_default();
+        if disks.iter().filter(|it| it.is_encrypted).count() == 2 { Ok(()) } else { Err(disks) }
+    })
+    .await;
+
+    worker.kill();
+    std::fs::write(&key, "battery staple").expect("writes");
+    assert_eq!(worker.run().status.code(), Some(78));
+}
+
 /// The names that `ListShards` and `GetStatus` return are those that `MoveShard` takes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_is_moved_by_the_names_in_its_list() {

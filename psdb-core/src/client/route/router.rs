@@ -315,14 +315,35 @@ impl RouterCore {
             let what = "the masters";
             let service = Service::Master;
             let target = Target { what, service, group: GroupId::METADATA };
-            let mut candidates = self.masters.lock().clone();
-            // Workers know the current masters, even when all those that this client knows are
-            // gone.
-            candidates.extend(self.cache.workers());
-            let own_node = self.own_node.get().filter(|own| !candidates.contains(own)).cloned();
-            candidates.extend(own_node);
-            self.caller.call_knowing(target, &candidates, &body, deadline, attempts).await
+            loop {
+                let candidates = self.ways_to_masters();
+                match self
+                    .caller
+                    .try_call(target, &candidates, &body, deadline, ATTEMPT, attempts)
+                    .await
+                {
+                    Ok((_, answer)) => return Ok(answer),
+                    Err(CallError::Failed(error)) => return Err(error),
+                    Err(CallError::NotHere | CallError::NoLeader) => {
+                        self.caller.pause(target, deadline, attempts).await?;
+                    }
+                }
+            }
         })
+    }
+
+    /// The nodes that are masters or know them. All those of the last map may have been replaced,
+    /// and the transport hears of new ones while it fails to reach these.
+    fn ways_to_masters(&self) -> Vec<Address> {
+        let mut nodes = self.masters.lock().clone();
+        nodes.extend(self.cache.workers());
+        let heard = self.caller.transport().known_masters();
+        for node in heard.into_iter().chain(self.own_node.get().cloned()) {
+            if !nodes.contains(&node) {
+                nodes.push(node);
+            }
+        }
+        nodes
     }
 
     /// The id of a write to the masters.
