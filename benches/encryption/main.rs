@@ -123,7 +123,7 @@ impl Engine for Psdb {
     }
 
     fn count_older(&self, age: u64) -> u64 {
-        let older = psdb::lambda("lambda d: d['age'] > age").bind("age", age as i64);
+        let older = psdb::lambda("lambda d: d['age'] > age").bind("age", &age);
         self.1.count(older).wait().expect("counts").count
     }
 

@@ -42,6 +42,12 @@ pub(crate) async fn run(output: &mut Output, keys: &Keys, words: &[String]) -> R
     let path = Path::new(directory);
     std::fs::read_dir(path).map_err(|error| Failure::file("read", directory, error))?;
 
+    if !encryption::is_encrypted(path) && encryption::is_encrypted(path.join("master-1")) {
+        return Err(Failure::usage(format!(
+            "{directory} has a cluster; rotate each node in it, such as {directory}/master-1"
+        )));
+    }
+
     let has_backups = Identity::read(&Env::real(), path)?.is_none();
     let source = if has_backups { &keys.backup } else { &keys.data };
     let Some(key) = source.key_of(path).await? else {

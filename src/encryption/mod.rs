@@ -25,7 +25,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use psdb_core::env::{Env, RealDisk};
-use psdb_core::storage::DataKeys;
+use psdb_core::storage::{DataKeys, StorageError};
 use psdb_core::{EncryptionKey, Error, Result};
 
 use crate::access::decode_secret;
@@ -33,6 +33,8 @@ use algorithms::Standard;
 
 const MIN_BYTES: usize = 8;
 const MAX_BYTES: usize = 64 << 10;
+/// The same before white space and the encoding are removed.
+const MAX_GIVEN_BYTES: usize = 4 * MAX_BYTES;
 
 /// Makes a key of a passphrase or of random bytes.
 ///
@@ -83,18 +85,29 @@ pub fn is_encrypted(directory: impl AsRef<Path>) -> bool {
 ///
 /// # Errors
 ///
-/// [`Error::WrongKey`]; [`Error::DirectoryInUse`] during another rotation. After
-/// [`Error::Storage`] the directory can have either key.
+/// [`Error::WrongKey`]; [`Error::InvalidRequest`] if both keys are the same; [`Error::NotReady`]
+/// during another rotation. After [`Error::Storage`] the directory can have either key.
 pub async fn rotate_key(
     directory: impl AsRef<Path>,
     key: EncryptionKey,
     new_key: Option<EncryptionKey>,
 ) -> Result<u32> {
+    if new_key.as_ref().is_some_and(|new| new.is_same_as(&key)) {
+        return Err(Error::InvalidRequest { reason: "the new key is the present one".into() });
+    }
     let path = directory.as_ref().to_owned();
     let rotate = move || {
         // Then root gives the new file to the owner of the directory.
         let env = Env::real().holding(&path).map_err(|error| unreadable(&path, &error))?;
-        Ok(DataKeys::of(&**env.disk(), &path).rotate(&key, new_key.as_ref())?)
+        DataKeys::of(&**env.disk(), &path).rotate(&key, new_key.as_ref()).map_err(|error| {
+            match error {
+                StorageError::InUse { .. } => Error::NotReady {
+                    what: format!("rotating the key of {}", path.display()),
+                    reason: "another rotation is running".into(),
+                },
+                error => error.into(),
+            }
+        })
     };
     Env::real().blocking(rotate).await
 }
@@ -113,7 +126,7 @@ fn key_named(name: &str, secret: &[u8]) -> Result<EncryptionKey> {
 fn read(file: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read =
-        File::open(file).and_then(|it| it.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
+        File::open(file).and_then(|it| it.take(MAX_GIVEN_BYTES as u64 + 1).read_to_end(&mut bytes));
     read.map_err(|error| unreadable(file, &error))?;
     normalized(&format!("the key in {}", file.display()), &bytes)
 }
@@ -122,7 +135,7 @@ fn read(file: &Path) -> Result<Vec<u8>> {
 fn normalized(name: &str, given: &[u8]) -> Result<Vec<u8>> {
     let text = decode_secret(given).map(|text| text.trim_ascii().replace("\r\n", "\n"));
     let secret = text.map_or_else(|| given.to_vec(), String::into_bytes);
-    if secret.len() < MIN_BYTES || given.len() > MAX_BYTES {
+    if !(MIN_BYTES..=MAX_BYTES).contains(&secret.len()) || given.len() > MAX_GIVEN_BYTES {
         let reason = format!("{name} must have {MIN_BYTES} to {MAX_BYTES} bytes");
         return Err(Error::InvalidRequest { reason });
     }

@@ -26,6 +26,7 @@ fn each_form_of_a_text_decrypts_a_record_of_other_libraries() {
         let keyring = key(&secret).unwrap().keyring(&[7; 16]);
         assert_eq!(keyring.decrypt(b"page", &mut record()), is_right.then_some(&b"text"[..]));
     }
+    assert!(key("x".repeat(MAX_BYTES) + "\r\n").is_ok());
     for refused in ["", "1234567\n", &"x".repeat(MAX_BYTES + 1)] {
         assert!(matches!(key(refused), Err(Error::InvalidRequest { .. })));
     }

@@ -152,6 +152,9 @@ pub(super) async fn prompt(question: String) -> Result<Hidden<String>, Failure> 
     let typed = tokio::task::spawn_blocking(move || rpassword::prompt_password(question)).await;
     match typed {
         Ok(Ok(password)) => Ok(Hidden(password)),
+        Ok(Err(error)) if error.kind() == std::io::ErrorKind::Interrupted => {
+            Err(Failure::Interrupted)
+        }
         Ok(Err(_)) | Err(_) => Err(Failure::usage(
             "there is no terminal to ask for a password; put it into a file or a variable",
         )),

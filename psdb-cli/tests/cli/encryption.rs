@@ -18,6 +18,7 @@ fn a_directory_and_its_backup_need_their_keys() {
         ("--data-dir @d list", 1, "--encryption-key-file or in PSDB_ENCRYPTION_KEY"),
         ("--data-dir @d --encryption-key-file @new list", 1, "the key is wrong"),
         ("--encryption-key-file @old key rotate @d --new-key-file @new", 0, r#""data_key":2"#),
+        ("--encryption-key-file @new key rotate @d --new-key-file @new", 2, "the present one"),
         ("--encryption-key-file @old check @d", 1, "the key is wrong"),
         ("--data-dir @d --encryption-key-file @new compact", 0, r#""note":null"#),
         ("--data-dir @d --encryption-key-file @new status", 0, r#"true,"rotating":false"#),

@@ -20,6 +20,7 @@ use super::Core;
 use crate::protocol::CompactedWorker;
 use crate::raft::{Hindrance, Occasion};
 use crate::sorted::SortedMap;
+use crate::storage::StorageError;
 use crate::types::{LogIndex, Result, ShardId};
 
 /// A replica is idle if it applies at most [`IDLE_ENTRIES`] in this time.
@@ -137,7 +138,14 @@ impl Core {
     async fn finish_rotation(&self) -> Option<String> {
         let cause = match self.replicas.home().key_rotation()?.finish().await {
             Ok(true) => return None,
-            Ok(false) => "a full disk, a reader or a damaged replica is in the way".to_owned(),
+            Ok(false) if self.replicas.home().is_disk_full() => {
+                "the disk is nearly full".to_owned()
+            }
+            Ok(false) => "a reader, a damaged replica or a lack of room is in the way".to_owned(),
+            Err(error) if self.directory.is_rotating().await.is_err() => {
+                return Some(format!("its data keys cannot be read: {error}"));
+            }
+            Err(error @ StorageError::Io { .. }) => error.to_string(),
             Err(error) => format!("{error}; the node needs the new key in its key file"),
         };
         Some(format!("the rotation of its key is not finished: {cause}"))

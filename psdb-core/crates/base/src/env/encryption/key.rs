@@ -40,6 +40,12 @@ impl EncryptionKey {
         self.0.algorithms
     }
 
+    /// Whether both have the same secret.
+    #[doc(hidden)]
+    pub fn is_same_as(&self, other: &EncryptionKey) -> bool {
+        self.0.bytes == other.0.bytes
+    }
+
     /// The key that has replaced this one in its file. This blocks.
     #[doc(hidden)]
     pub fn successor(&self) -> Option<EncryptionKey> {
