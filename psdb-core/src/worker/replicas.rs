@@ -435,6 +435,7 @@ impl Replicas {
             Ok(()) => self.start(shard, number).await,
             Err(error) => self.record_unusable(shard, error),
         }
+        self.directory.grow_reserve_now(self.logged_bytes()).await;
     }
 
     /// Starts a replica that is in the log, or records why that is not possible.

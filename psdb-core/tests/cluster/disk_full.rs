@@ -174,19 +174,26 @@ async fn a_closed_database_is_read_without_its_reserve_and_gets_it_back() {
 }
 
 /// Other files fill the disk to the last byte. The database can still be opened, so that the user
-/// can delete documents.
+/// can delete documents. Its reserve depends on its size.
 #[tokio::test(start_paused = true)]
 async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
+    for documents in [50, 100, 150, 300, 600] {
+        for shards in [1, 4] {
+            empty_on_a_completely_full_disk(documents, shards).await;
+        }
+    }
+}
+
+async fn empty_on_a_completely_full_disk(documents: u64, shards: u32) {
     let disk = SimDisk::with_seed(14);
     disk.set_capacity(Some(CAPACITY));
     let env = Env::simulated(14, disk.clone());
     random::seed_thread(14);
     let cluster = Cluster::open_in(env.clone(), "/d").await.expect("opens");
-    let notes = cluster.client().create_database("notes").shards(1).await.expect("creates");
+    let notes = cluster.client().create_database("notes").shards(shards).await.expect("creates");
 
-    let text = noise(3_000);
-    for n in 0..300 {
-        let document = json!({"_id": format!("{n:03}"), "text": text});
+    for n in 0..documents {
+        let document = json!({"_id": format!("{n:03}"), "text": noise(3_000)});
         notes.insert_one(&document).await.expect("inserts");
     }
     cluster.close().await.expect("closes");
@@ -194,11 +201,11 @@ async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
     fill(&disk);
     for round in 0..5 {
         let opened = Cluster::open_in(env.clone(), "/d").await;
-        let cluster = opened.unwrap_or_else(|error| panic!("round {round}: {error}"));
+        let cluster = opened.unwrap_or_else(|error| panic!("{documents}, {round}: {error}"));
         let notes = cluster.client().database("notes");
-        assert_eq!(notes.count_all().await.expect("counts").count, 300 - round * 10);
+        assert_eq!(notes.count_all().await.expect("counts").count, documents - round * 10);
 
-        let refusal = notes.insert_one(&json!({"text": text})).await.expect_err("it is full");
+        let refusal = notes.insert_one(&json!({})).await.expect_err("it is full");
         assert!(matches!(refusal, Error::DiskFull { .. }), "{refusal}");
 
         for n in round * 10..(round + 1) * 10 {
@@ -206,6 +213,15 @@ async fn a_database_on_a_completely_full_disk_can_be_opened_read_and_emptied() {
         }
         cluster.close().await.expect("closes");
     }
+
+    let cluster = Cluster::open_in(env, "/d").await.expect("opens");
+    let deleted = cluster.client().database("notes").delete_many("lambda d: True").await;
+    assert_eq!(deleted.expect("deletes").deleted, documents - 50);
+    let worker = cluster.client().compact().await.expect("compacts").remove(0);
+    assert!(
+        worker.bytes_after < u64::from(shards + 1) * 80_000,
+        "{documents}, {shards}: {worker:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -129,7 +129,9 @@ async fn the_reserve_grows_with_the_data() {
     let cluster = open(&env).await;
     let reserve = disk.open(&Path::new(DIR).join("kept"), OpenMode::Read).expect("it is there");
     assert_eq!(reserve.len().expect("has a length"), 64 << 10);
-    fill(&cluster, 3_000).await;
+    cluster.client().create_database("wide").shards(3).await.expect("creates");
+    assert_eq!(reserve.len().expect("has a length"), 4 * (96 << 10));
+    fill(&cluster, 5_000).await;
     env.sleep(Duration::from_secs(1)).await;
     assert_eq!(reserve.len().expect("has a length"), 1 << 20);
 }

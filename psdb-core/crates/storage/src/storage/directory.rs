@@ -65,6 +65,9 @@ const START_RESERVE: &str = "kept";
 const START_RESERVE_BYTES: u64 = 1 << 20;
 /// The first size of a reserve that grows with the data, and the size of its steps.
 const RESERVE_STEP_BYTES: u64 = 64 << 10;
+/// What such a reserve has at least for each page file. The checkpoints after a deletion ask for
+/// the room of whole pages, however small the file is.
+const RESERVE_BYTES_PER_FILE: u64 = 96 << 10;
 /// How long opening waits for the last process to release the directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
@@ -117,7 +120,7 @@ pub struct Directory {
 pub enum DirectoryKind {
     /// A node of a cluster. It reserves all space for a start on a full disk at once.
     Node,
-    /// An embedded database. It reserves half as much as its data take, until the reserve is
+    /// An embedded database. Its reserve grows with its page files and with its data, until it is
     /// complete. See [`Directory::grow_reserve`].
     Embedded,
 }
@@ -204,7 +207,15 @@ impl Directory {
     /// start, and renews one that a start has used. Most calls do nothing.
     #[doc(hidden)]
     pub async fn grow_reserve(&self, logged_bytes: u64) {
-        if logged_bytes < self.reserve_due.load(Ordering::Relaxed) {
+        if logged_bytes >= self.reserve_due.load(Ordering::Relaxed) {
+            self.grow_reserve_now(logged_bytes).await;
+        }
+    }
+
+    /// As [`Directory::grow_reserve`], after a page file was added.
+    #[doc(hidden)]
+    pub async fn grow_reserve_now(&self, logged_bytes: u64) {
+        if self.reserve_due.load(Ordering::Relaxed) == Reserve::Complete.due(logged_bytes) {
             return;
         }
         let env = self.env.clone();
@@ -543,8 +554,10 @@ fn reserve_space(env: &Env, path: &Path, kind: DirectoryKind) -> Reserve {
     let wanted = match kind {
         DirectoryKind::Node => START_RESERVE_BYTES,
         DirectoryKind::Embedded => {
-            let steps = (data_bytes(disk, path) / 2 / RESERVE_STEP_BYTES).max(1);
-            START_RESERVE_BYTES.min(steps * RESERVE_STEP_BYTES)
+            let names = disk.list(&path.join(PAGE_FILES)).unwrap_or_default();
+            let files = names.iter().filter(|name| *name != LOCK).count() as u64;
+            let bytes = (data_bytes(disk, path) / 4).max(files * RESERVE_BYTES_PER_FILE);
+            (bytes - bytes % RESERVE_STEP_BYTES).clamp(RESERVE_STEP_BYTES, START_RESERVE_BYTES)
         }
     };
     if present < wanted {
