@@ -17,7 +17,7 @@ use psdb::raft::{Findings, Mended, Offline};
 use psdb::shard::{Shard, prepared_writes};
 use psdb::storage::store::TreeReport;
 use psdb::storage::wal::WalReport;
-use psdb::storage::{PageCache, RecoveredStream, StorageError, Store};
+use psdb::storage::{DataKeys, PageCache, RecoveredStream, StorageError, Store};
 use psdb::{Error, GroupId};
 
 use super::prepared::{Outcomes, Votes, trees_of};
@@ -45,6 +45,7 @@ pub(super) fn check(
     let offline = open(env, directory)?;
     let mut report = Report::default();
 
+    report.check_keys(&offline, directory, repair)?;
     for group in offline.groups().map_err(Error::from)? {
         report.check_file(&offline, group, repair)?;
     }
@@ -93,6 +94,23 @@ pub(super) fn check(
 }
 
 impl Report {
+    /// Checks both copies of the data keys, and repairs one that is damaged if `repair` is set.
+    fn check_keys(
+        &mut self,
+        offline: &Offline,
+        directory: &Path,
+        repair: bool,
+    ) -> Result<(), Failure> {
+        let keys = DataKeys::of(&**offline.env().disk(), directory);
+        if repair && keys.repair().map_err(Error::from)? {
+            let line =
+                format!("{}: a damaged copy of its data keys was replaced", directory.display());
+            self.repaired.push(Json::text(&*line));
+            self.lines.push(line);
+        }
+        collect_damage(keys.check(), &mut self.damages).map(drop)
+    }
+
     /// Checks the page file of one group, and repairs it if it is damaged and `repair` is set.
     fn check_file(
         &mut self,

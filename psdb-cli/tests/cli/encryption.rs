@@ -41,3 +41,18 @@ fn a_directory_and_its_backup_need_their_keys() {
         assert!(ran.code == code && said.contains(words), "{line}: {} {said}", ran.code);
     }
 }
+
+#[test]
+fn check_finds_and_repairs_a_damaged_copy_of_the_keys() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let [key, data] = ["key", "data"].map(|name| format!("{}/{name}", place.path().display()));
+    fs::write(&key, "correct horse").expect("writes");
+    let code = |words: &[&str]| run(&[&["--encryption-key-file", &key], words].concat(), "").code;
+    assert_eq!(code(&["--data-dir", &data, "create", "notes"]), 0);
+
+    let file = format!("{data}/data-keys");
+    let intact = fs::read(&file).expect("reads");
+    fs::write(&file, &intact[..intact.len() / 2]).expect("writes");
+    assert_eq!([code(&["check", &data]), code(&["check", "--repair", &data])], [65, 0]);
+    assert_eq!(fs::read(&file).expect("reads"), intact);
+}

@@ -72,6 +72,7 @@ impl BackupDirectory {
         let keys = DataKeys::of(&**disk, path);
         let keyring = keys.unlock_or_create(key, names.iter().any(|name| has_data(name)))?;
         if let Some((key, keyring)) = key.zip(keyring.as_ref()) {
+            keys.repair()?;
             keys.adopt(key, keyring)?;
         }
         let disk = with_keyring(disk, keyring.filter(|_| !is_planted(PlantedBug::PlainBackup)));

@@ -97,13 +97,21 @@ async fn each_refusal_has_its_reason_and_changes_nothing() -> Result<()> {
     let cluster = open(&disk, "one").await?;
     cluster.client().compact().await?;
     let mut own = content(&disk, "/d/data-keys");
-    disk.remove(Path::new("/d/data-keys")).expect("removes");
-    let problems = cluster.client().status().await?.problems;
-    assert!(problems.iter().any(|it| it.kind() == ProblemKind::KeysLost), "{problems:?}");
+    let other = closed_directory(Some("one"), 1).await?;
+    rotate(&other, DIR, "one", "one")?;
+    let foreign = content(&other, "/d/data-keys");
+    for (file, is_lost) in [(&old, true), (&own, false), (&foreign, true), (&Vec::new(), true)] {
+        put(&disk, "/d/data-keys", file);
+        if file.is_empty() {
+            disk.remove(Path::new("/d/data-keys")).expect("removes");
+        }
+        let problems = cluster.client().status().await?.problems;
+        assert_eq!(problems.iter().any(|it| it.kind() == ProblemKind::KeysLost), is_lost);
+    }
     cluster.close().await?;
     assert_refused(&disk, Some("one"), "missing").await;
 
-    for other in [old, content(&closed_directory(Some("one"), 1).await?, "/d/data-keys")] {
+    for other in [old, foreign] {
         put(&disk, "/d/data-keys", &other);
         assert_refused(&disk, Some("one"), "old copy").await;
     }
@@ -116,6 +124,23 @@ async fn each_refusal_has_its_reason_and_changes_nothing() -> Result<()> {
     own[..4_096].fill(0xff);
     put(&disk, "/d/data-keys", &own);
     assert_eq!(count(&open(&disk, "one").await?).await?, 50);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_copy_of_the_keys_is_found_and_repaired() -> Result<()> {
+    let disk = closed_directory(Some("one"), 1).await?;
+    let intact = content(&disk, "/d/data-keys");
+    let cluster = open(&disk, "one").await?;
+    for at in [0, 20, 4_096, intact.len() - 1] {
+        let mut damaged = intact.clone();
+        damaged[at] ^= 1;
+        put(&disk, "/d/data-keys", &damaged);
+        let found = DataKeys::of(&disk, Path::new(DIR)).check().map_err(Error::from);
+        assert!(matches!(found, Err(Error::Corrupt { offset, .. }) if offset == at as u64));
+        eventually(&cluster, "a repair", || async { content(&disk, "/d/data-keys") == intact })
+            .await;
+    }
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 //! adopt the key ─► each replica rewrites its old pages ─► the log copies its entries ─► settled
 //! ```
 //! A task looks for a new key now and then. `compact` does the same at once, and waits for it.
+//! That task also repairs a damaged copy of the keys.
 //!
 //! Invariant: old keys still decrypt. So a round may end at any step, and the next one repeats it.
 //!
@@ -140,6 +141,9 @@ impl KeyRotation {
     async fn run(self: Arc<Self>) {
         let mut pause = CHECK_INTERVAL;
         loop {
+            // A round reports keys that cannot be read, and the next look repeats a failed write.
+            let _repaired = self.with_files(|_, files| files.repair()).await;
+
             let longer = LONGEST_PAUSE.min(2 * pause);
             pause = match self.finish().await {
                 Ok(true) => CHECK_INTERVAL,

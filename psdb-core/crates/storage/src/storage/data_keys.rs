@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/data-keys         all data keys, encrypted with the user's key; two copies
 //! DIR/data-keys.used    encrypted with the data key in use: whether all data have that key
-//! DIR/data-keys.lock    held while a key is added
+//! DIR/data-keys.lock    held while a key is added, or a copy is repaired
 //! ```
 //! Any process can *rotate*: it adds a data key, and may choose another user's key. The owner of
 //! the directory *adopts* the new key, encrypts its data again, and notes that it is *settled*.
@@ -12,8 +12,8 @@
 //! 1. A key encrypts data only after both files have it durably. No key is ever removed.
 //! 2. A keyring is returned only if it decrypts `data-keys.used`, or that file is lost. So the
 //!    keys of another directory, or an old copy of them, do not make intact data look damaged.
-//! 3. Once a directory has data, only a rotation writes the first file, and only the owner the
-//!    second.
+//! 3. Once a directory has data, the first file is written only under the lock, and the second
+//!    only by the owner.
 //!
 //! **See also:** `raft::home::key_rotation`, which encrypts the data of a node again.
 
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{StorageError, encrypted_frame, small_file};
+use super::{LOG_TARGET, StorageError, encrypted_frame, small_file};
 use crate::codec::frame;
 use crate::env::encryption::{KeyBytes, Keyring, Salt};
 use crate::env::{Disk, EncryptionKey};
@@ -42,7 +42,8 @@ const MAX_KEYS: usize = 10_000;
 
 const MISSING: &str = "it is encrypted, and no key was given";
 const WRONG: &str = "the key is wrong";
-const PLAIN: &str = "a key was given, but it is not encrypted; only a new directory can be";
+const PLAIN: &str = "a key was given, but it is not encrypted, or has lost its file 'data-keys'; \
+                     only a new directory can be encrypted";
 const FOREIGN: &str = "its file 'data-keys' is an old copy, or belongs to another directory";
 
 #[derive(Serialize, Deserialize)]
@@ -51,12 +52,21 @@ struct KeyFile {
     salt: Salt,
     /// The keys in their order, as one record.
     record: Vec<u8>,
+    /// Where the file differs from two intact copies.
+    #[serde(skip)]
+    damaged_at: Option<usize>,
 }
 
 impl KeyFile {
     /// The number of its newest key.
     fn newest(&self) -> u32 {
         (self.record.len().saturating_sub(Keyring::OVERHEAD_BYTES) / size_of::<KeyBytes>()) as u32
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut copy = frame::encode(self).to_vec();
+        copy.resize(copy.len().next_multiple_of(BLOCK_BYTES), 0);
+        copy.repeat(2)
     }
 }
 
@@ -110,8 +120,7 @@ impl<'a> DataKeys<'a> {
     ) -> Result<Option<Arc<Keyring>>, StorageError> {
         let Some(key) = key.filter(|_| !has_data) else { return self.unlock(key, has_data) };
         let keys = [Keyring::random_key(key.algorithms())];
-        self.write_keys(key, &keys)?;
-        let keyring = Keyring::new(key.algorithms(), &keys);
+        let keyring = Keyring::of_file(key.algorithms(), &keys, self.write_keys(key, &keys)?);
         self.write_use(&keyring, true)?;
         Ok(Some(Arc::new(keyring)))
     }
@@ -129,11 +138,7 @@ impl<'a> DataKeys<'a> {
     ) -> Result<u32, StorageError> {
         // Locking writes a file, which a refused call must not do.
         self.open(key)?;
-        let path = self.dir.join(LOCK);
-        let _lock = self.disk.lock(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => StorageError::InUse { path: self.dir.join(KEYS) },
-            _ => StorageError::io("lock", &path, error),
-        })?;
+        let _lock = self.lock()?;
 
         let (_, mut keys, present) = self.open(key)?;
         keys.push(Keyring::random_key(key.algorithms()));
@@ -163,7 +168,7 @@ impl<'a> DataKeys<'a> {
         self.disk.sync_dir(self.dir).map_err(|error| StorageError::io("sync", self.dir, error))?;
         newer.switch_to(keys.len() as u32);
         self.write_use(&newer, false)?;
-        keyring.extend_to(&keys);
+        keyring.extend_to(&keys, newer.origin().1);
         keyring.switch_to(newer.current());
         Ok(())
     }
@@ -173,9 +178,51 @@ impl<'a> DataKeys<'a> {
         self.write_use(keyring, true)
     }
 
+    /// Checks both copies of the keys, if the directory has any.
+    ///
+    /// # Errors
+    ///
+    /// [`StorageError::Corrupt`] if one is damaged, and as for [`DataKeys::unlock`].
+    pub fn check(self) -> Result<(), StorageError> {
+        if self.exist()
+            && let Some(at) = self.read_keys()?.damaged_at
+        {
+            let reason = "one of the two copies of the keys is damaged";
+            return Err(StorageError::corrupt(&self.dir.join(KEYS), at as u64, reason));
+        }
+        Ok(())
+    }
+
+    /// Writes the keys again if one of their copies is damaged. Returns whether it did.
+    ///
+    /// # Errors
+    ///
+    /// As for [`DataKeys::rotate`].
+    pub fn repair(self) -> Result<bool, StorageError> {
+        let Err(damage) = self.check() else { return Ok(false) };
+        // Without an intact copy, not even the lock is written.
+        self.read_keys()?;
+
+        let _lock = self.lock()?;
+        self.replace(KEYS, &self.read_keys()?.encode())?;
+        tracing::warn!(target: LOG_TARGET, %damage, "the data keys were written again");
+        Ok(true)
+    }
+
     /// Whether all data have the newest key.
+    ///
+    /// # Errors
+    ///
+    /// As for [`DataKeys::unlock`], if the file cannot be that of the owner's keyring.
     pub fn is_settled(self, keyring: &Keyring) -> Result<bool, StorageError> {
-        let newest = self.read_keys()?.newest();
+        // In this order, an adoption between the two does no harm.
+        let (known, origin) = keyring.origin();
+        let file = self.read_keys()?;
+        let newest = file.newest();
+        if newest < known || newest == known && file.salt != origin {
+            return Err(self.refusal(FOREIGN));
+        }
+
         let used = self.read_use()?.filter(|(number, _)| *number == newest);
         Ok(used.is_some_and(|(_, stored)| decode_use(keyring, stored) == Some(true)))
     }
@@ -203,12 +250,20 @@ impl<'a> DataKeys<'a> {
             return Err(self.refusal(WRONG));
         };
 
-        let keyring = Keyring::new(key.algorithms(), &keys);
+        let keyring = Keyring::of_file(key.algorithms(), &keys, file.salt);
         if let Some((number, stored)) = used {
             decode_use(&keyring, stored).ok_or_else(|| self.refusal(FOREIGN))?;
             keyring.switch_to(number);
         }
         Ok((keyring, keys, key))
+    }
+
+    fn lock(self) -> Result<Box<dyn Send + Sync>, StorageError> {
+        let path = self.dir.join(LOCK);
+        self.disk.lock(&path).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => StorageError::InUse { path: self.dir.join(KEYS) },
+            _ => StorageError::io("lock", &path, error),
+        })
     }
 
     fn read_keys(self) -> Result<KeyFile, StorageError> {
@@ -223,16 +278,19 @@ impl<'a> DataKeys<'a> {
             return Err(StorageError::corrupt(&path, 0, "both copies of the keys are damaged"));
         };
         StorageError::check_version(&path, "key file", file.version, VERSION)?;
-        Ok(file)
+
+        let intact = file.encode();
+        let damaged_at = (0..intact.len()).find(|at| bytes.get(*at) != Some(&intact[*at]));
+        Ok(KeyFile { damaged_at, ..file })
     }
 
-    fn write_keys(self, key: &EncryptionKey, keys: &[KeyBytes]) -> Result<(), StorageError> {
-        let mut file = KeyFile { version: VERSION, salt: Salt::default(), record: Vec::new() };
-        key.algorithms().fill_random(&mut file.salt);
-        key.keyring(&file.salt).encrypt(KEYS.as_bytes(), keys.as_flattened(), &mut file.record);
-        let mut copy = frame::encode(&file).to_vec();
-        copy.resize(copy.len().next_multiple_of(BLOCK_BYTES), 0);
-        self.replace(KEYS, &copy.repeat(2))
+    /// Returns the salt of the new file.
+    fn write_keys(self, key: &EncryptionKey, keys: &[KeyBytes]) -> Result<Salt, StorageError> {
+        let (mut salt, mut record) = (Salt::default(), Vec::new());
+        key.algorithms().fill_random(&mut salt);
+        key.keyring(&salt).encrypt(KEYS.as_bytes(), keys.as_flattened(), &mut record);
+        self.replace(KEYS, &KeyFile { version: VERSION, salt, record, damaged_at: None }.encode())?;
+        Ok(salt)
     }
 
     /// The number of the key in use, and its note. `None` if that is missing, or damaged twice.

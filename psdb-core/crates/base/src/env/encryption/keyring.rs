@@ -9,15 +9,22 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::{Algorithms, Cipher, KeyBytes, Nonce, Tag};
+use super::{Algorithms, Cipher, KeyBytes, Nonce, Salt, Tag};
 use crate::env::lock::{RwLock, rank};
 use crate::types::{PlantedBug, is_planted};
 
 /// Numbered keys. One of them encrypts, and all decrypt.
 pub struct Keyring {
     algorithms: &'static dyn Algorithms,
-    ciphers: RwLock<Vec<Arc<dyn Cipher>>, rank::Keyring>,
+    keys: RwLock<Keys, rank::Keyring>,
     current: AtomicU32,
+}
+
+#[derive(Default)]
+struct Keys {
+    ciphers: Vec<Arc<dyn Cipher>>,
+    /// The salt of the file from which they came.
+    origin: Salt,
 }
 
 impl Keyring {
@@ -26,8 +33,17 @@ impl Keyring {
 
     /// A keyring that encrypts with the first of `keys`.
     pub fn new(algorithms: &'static dyn Algorithms, keys: &[KeyBytes]) -> Keyring {
-        let keyring = Keyring { algorithms, ciphers: RwLock::default(), current: 1.into() };
-        keyring.extend_to(keys);
+        Keyring::of_file(algorithms, keys, Salt::default())
+    }
+
+    /// The same for the keys of the file that has the salt `origin`.
+    pub fn of_file(
+        algorithms: &'static dyn Algorithms,
+        keys: &[KeyBytes],
+        origin: Salt,
+    ) -> Keyring {
+        let keyring = Keyring { algorithms, keys: RwLock::default(), current: 1.into() };
+        keyring.extend_to(keys, origin);
         keyring
     }
 
@@ -38,11 +54,18 @@ impl Keyring {
         key
     }
 
-    /// Adds the keys with which `keys` is longer than this keyring.
-    pub fn extend_to(&self, keys: &[KeyBytes]) {
-        let mut ciphers = self.ciphers.write();
-        let new = keys.iter().skip(ciphers.len());
-        ciphers.extend(new.map(|key| Arc::from(self.algorithms.cipher(key))));
+    /// Adds the keys with which those of a newer file are more than its own.
+    pub fn extend_to(&self, keys: &[KeyBytes], origin: Salt) {
+        let mut own = self.keys.write();
+        let new = keys.iter().skip(own.ciphers.len());
+        own.ciphers.extend(new.map(|key| Arc::from(self.algorithms.cipher(key))));
+        own.origin = origin;
+    }
+
+    /// The number of its keys, and the salt of their file.
+    pub fn origin(&self) -> (u32, Salt) {
+        let keys = self.keys.read();
+        (keys.ciphers.len() as u32, keys.origin)
     }
 
     /// The number of the key that encrypts.
@@ -89,7 +112,7 @@ impl Keyring {
     }
 
     fn cipher(&self, number: u32) -> Option<Arc<dyn Cipher>> {
-        self.ciphers.read().get(number.checked_sub(1)? as usize).cloned()
+        self.keys.read().ciphers.get(number.checked_sub(1)? as usize).cloned()
     }
 }
 
