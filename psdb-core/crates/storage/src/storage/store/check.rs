@@ -73,8 +73,10 @@ impl StoreReport {
     }
 
     fn add(&mut self, offset: u64, reason: impl Into<String>) {
-        if self.damages.len() < MAX_DAMAGES {
-            self.damages.push(Damage { offset, reason: reason.into() });
+        // Both checkpoints can lead to the same damaged page.
+        let damage = Damage { offset, reason: reason.into() };
+        if self.damages.len() < MAX_DAMAGES && !self.damages.contains(&damage) {
+            self.damages.push(damage);
         }
     }
 
