@@ -334,7 +334,7 @@ impl Summary {
             }
             Err(error) => lines.push(format!("databases  not counted: {error}")),
         }
-        lines.extend(disk_line(&self.cluster.disks));
+        lines.extend(disk_line(&self.cluster.disks, &self.releases));
         lines.push(format!("releases   {}", releases_text(&self.releases)));
 
         for (problem, is_warning) in self.findings() {
@@ -411,8 +411,8 @@ impl Summary {
     }
 }
 
-/// The disk space of all nodes that have reported it.
-fn disk_line(disks: &[NodeDisk]) -> Option<String> {
+/// The disk space of all nodes that have reported it, and the names of the other `members`.
+fn disk_line(disks: &[NodeDisk], members: &Releases) -> Option<String> {
     let sum = |part: fn(&NodeDisk) -> u64| disks.iter().map(part).sum::<u64>();
     let nodes = match disks {
         [] => return None,
@@ -436,6 +436,11 @@ fn disk_line(disks: &[NodeDisk]) -> Option<String> {
     let rotating = names(|disk| disk.is_rotating);
     if !rotating.is_empty() {
         keys = format!("{keys}; key rotating on {}", rotating.join(", "));
+    }
+    let is_unknown = |name: &&str| disks.iter().all(|disk| disk.name != *name);
+    let unknown: Vec<&str> = members.keys().map(String::as_str).filter(is_unknown).collect();
+    if !unknown.is_empty() {
+        keys = format!("{keys}; {UNKNOWN} on {}", unknown.join(", "));
     }
     Some(format!("disk       {} on {nodes}{ratio}, {keys}", bytes(sum(|disk| disk.bytes))))
 }

@@ -376,6 +376,10 @@ problem    node 'worker-2': its clock is off
     let release = env!("CARGO_PKG_VERSION");
     let disk =
         simple.out.lines().find(|line| line.starts_with("disk ") && line.contains("iB on node-1"));
+    assert!(
+        disk.is_some_and(|line| line.ends_with("not encrypted; unknown on worker-1")),
+        "{disk:?}"
+    );
     let expected = expected.replace("DISK", disk.expect("the master reports its disk"));
     assert_eq!((simple.out, simple.exit), (expected.replace("RELEASE", release), 0));
     let masters = stage.run_as("simple", "masters").await.out;
