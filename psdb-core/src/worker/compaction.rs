@@ -116,13 +116,18 @@ impl Core {
     /// Compacts all replicas, also after one has failed.
     async fn compact_all(&self) -> Result<CompactedWorker> {
         let bytes_before = self.directory.data_bytes().await;
-        let unfinished_rotation = self.finish_rotation().await;
+        self.await_removal_of_dead_claims().await;
+        let mut unfinished_rotation = self.finish_rotation().await;
         let mut ends: Vec<_> = self.replicas.unusable().into_values().map(Err).collect();
         for shard in self.replicas.all().into_keys() {
             let Some(replica) = self.replicas.get(shard) else { continue };
             ends.push(replica.compact(Occasion::Asked).await);
         }
         self.replicas.home().wal().trim(ASKED_SLACK_BYTES).await?;
+        if unfinished_rotation.is_some() {
+            // The compaction may have made the room that it has lacked.
+            unfinished_rotation = self.finish_rotation().await;
+        }
 
         let hindrance =
             ends.into_iter().try_fold(None, |worst, end| end.map(|it| it.max(worst)))?;
@@ -139,14 +144,16 @@ impl Core {
         let cause = match self.replicas.home().key_rotation()?.finish().await {
             Ok(true) => return None,
             Ok(false) if self.replicas.home().is_disk_full() => {
-                "the disk is nearly full".to_owned()
+                "the disk is nearly full; delete documents, or make room".to_owned()
             }
-            Ok(false) => "a reader, a damaged replica or a lack of room is in the way".to_owned(),
+            Ok(false) => "it waits for room, a reader or a repair; compact again".to_owned(),
             Err(error) if self.directory.is_rotating().await.is_err() => {
                 return Some(format!("its data keys cannot be read: {error}"));
             }
             Err(error @ StorageError::Io { .. }) => error.to_string(),
-            Err(error) => format!("{error}; the node needs the new key in its key file"),
+            Err(error) => {
+                format!("{error}; put the new key into its key file, or restart it with that key")
+            }
         };
         Some(format!("the rotation of its key is not finished: {cause}"))
     }

@@ -155,6 +155,21 @@ async fn overlapping_orders_outlast_their_timeout_and_report_the_bytes() {
     assert_compact(bytes_in(&disk, DIR)).await;
 }
 
+/// Leaders remove these values in the background, from followers too.
+#[tokio::test(start_paused = true)]
+async fn an_order_waits_for_the_unique_values_of_deleted_documents() {
+    let cluster = three_and_three(85).shards(2).start().await.expect("starts");
+    let client = cluster.client();
+    let people = client.create_database("people").shards(2).unique("mail").await.expect("creates");
+    people.insert_all((0..4_000).map(|_| json!({"mail": noise(40)}))).await.expect("inserts");
+    let full = client.compact().await.expect("compacts");
+    people.delete_many("lambda d: True").await.expect("deletes");
+
+    for (full, emptied) in full.iter().zip(client.compact().await.expect("compacts")) {
+        assert!(emptied.bytes_after < full.bytes_after / 3, "{full:?}, {emptied:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn damage_is_reported_and_the_only_replica_goes_on() {
     let disk = SimDisk::new();
@@ -169,7 +184,10 @@ async fn damage_is_reported_and_the_only_replica_goes_on() {
 
     let cluster = open(&disk).await;
     let error = cluster.client().compact().await.expect_err("it reads all leaves");
-    assert!(matches!(error, Error::Corrupt { .. }), "{error}");
+    assert!(
+        matches!(&error, Error::Corrupt { reason, .. } if reason.contains("node-1")),
+        "{error}"
+    );
     cluster.env().sleep(MINUTE).await;
     let first = cluster.client().database("notes").get(&"00000".into()).await;
     assert!(first.expect("its page is whole").is_some());

@@ -61,11 +61,12 @@ impl Client {
         let timeout = POLL_TIMEOUT.min(self.timeout / 2);
 
         let mut deadline = self.router.deadline(self.timeout);
+        let mut failure = None;
         while env.instant() < deadline {
             let (at, group) = (&worker.address, GroupId::METADATA);
             match self.router.ask_node(at, Service::Master, group, &body, timeout).await {
                 Some(Reply::Done(MasterResponse::Compacted(None))) => {
-                    deadline = self.router.deadline(self.timeout);
+                    (deadline, failure) = (self.router.deadline(self.timeout), None);
                 }
                 Some(Reply::Done(MasterResponse::Compacted(Some(done))))
                     if done.name == worker.name =>
@@ -79,12 +80,22 @@ impl Client {
                         "it has an earlier release; the upgraded workers are compacted".to_owned();
                     return Err(Error::NotReady { what, reason });
                 }
+                // All workers can have the same path.
+                Some(Reply::Failed(Error::Corrupt { path, offset, reason })) => {
+                    let reason = format!("{reason} (on worker '{}')", worker.name);
+                    return Err(Error::Corrupt { path, offset, reason });
+                }
                 Some(Reply::Failed(error)) if !error.is_retryable() => return Err(error),
-                Some(Reply::Failed(_) | Reply::NotHere) | None => {}
+                Some(Reply::Failed(error)) => failure = Some(error),
+                Some(Reply::NotHere) | None => {}
             }
             env.sleep(POLL_PAUSE).await;
         }
-        let reason = "it does not answer; the workers that answer are compacted".to_owned();
+
+        let reason = match failure {
+            Some(error) => format!("{error}; the other workers are compacted"),
+            None => "it does not answer; the workers that answer are compacted".to_owned(),
+        };
         // A compaction changes no data, however far it has come.
         Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied })
     }

@@ -9,8 +9,9 @@
 //! **See also:** `shard::unique`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::recovery::{Recovery, TIMEOUT};
+use super::recovery::{Recovery, SEARCH_INTERVAL, TIMEOUT};
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, Commits, Memo, ShardRequest, ShardResponse, WriteOp};
 use crate::query::id_of;
@@ -18,14 +19,49 @@ use crate::raft::Group;
 use crate::shard::{Command, Shard, UniqueKey, owner_in, unchanged};
 use crate::sorted::SortedMap;
 use crate::types::{DatabaseId, DocumentId, GroupId, ShardId};
+use crate::worker::Core;
 
 /// How many claims are checked at once.
 const BATCH: usize = 500;
 /// A surplus of up to this many claims does not start a search.
 const SPARE: u64 = 8;
+/// How often a compaction looks whether the claims have become fewer.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many claims each database had on each shard after the last search.
 pub(super) type Searched = SortedMap<(GroupId, DatabaseId), u64>;
+
+fn is_worth_a_search(claims: u64, living: u64) -> bool {
+    claims > (living + SPARE) * 5 / 4
+}
+
+impl Core {
+    /// Waits while the leaders remove dead claims from the replicas of this worker.
+    ///
+    /// A follower knows nothing of a search, and living claims can outnumber the documents of
+    /// their shard. So this ends when the surplus has stopped falling.
+    pub(in crate::worker) async fn await_removal_of_dead_claims(&self) {
+        let counts = || {
+            let replicas = self.replicas.all().into_values();
+            replicas.flat_map(|replica| replica.look(Shard::claim_counts).1)
+        };
+        if !counts().any(|(_, claims, needed)| is_worth_a_search(claims, needed)) {
+            return;
+        }
+
+        let (mut lowest, mut deadline) = (u64::MAX, self.env.instant());
+        loop {
+            let surplus = counts().map(|(_, claims, needed)| claims.saturating_sub(needed)).sum();
+            if surplus < lowest {
+                (lowest, deadline) = (surplus, self.env.instant() + 2 * SEARCH_INTERVAL);
+            }
+            if surplus == 0 || self.env.instant() >= deadline {
+                return;
+            }
+            self.env.sleep(POLL_INTERVAL).await;
+        }
+    }
+}
 
 impl Recovery {
     /// Searches where it is worth it.
@@ -40,7 +76,7 @@ impl Recovery {
             for (database, claims, needed) in counts {
                 let key = (replica.id(), database);
                 let mut left = earlier.get(&key).map_or(0, |left| claims.min(*left));
-                if claims > (needed.max(left) + SPARE) * 5 / 4 {
+                if is_worth_a_search(claims, needed.max(left)) {
                     let removed = self.search(replica, database).await;
                     left = removed.map_or(left, |removed| claims.saturating_sub(removed));
                 }

@@ -39,6 +39,8 @@ const MAX_PATIENCE: Duration = Duration::from_secs(10);
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 /// Marks are looked at after this many intervals.
 const INTERVALS_BETWEEN_FORGETTING: u32 = 4;
+/// How often a leader decides whether to search for dead claims.
+pub(super) const SEARCH_INTERVAL: Duration = INTERVAL.saturating_mul(INTERVALS_BETWEEN_FORGETTING);
 /// How long a request may take.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
