@@ -28,7 +28,7 @@ const MOST_CHECKPOINTS: usize = 2;
 
 const DISK: &str = "bytes on disk after a clean close";
 /// The most bytes on disk that PSDB aims at, as a multiple of those of SQLite.
-const DISK_GOAL: f64 = 1.5;
+const DISK_GOAL: f64 = 0.75;
 
 const COLUMNS: &str = "\
 | one caller | PSDB | CPU-µs | SQLite | CPU-µs | PSDB ÷ SQLite |
