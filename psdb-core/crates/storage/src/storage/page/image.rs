@@ -16,7 +16,7 @@
 use bytes::Bytes;
 use lz4_flex::block;
 
-use super::{PAGE_BYTES, Page};
+use super::{PAGE_BYTES, Page, runs};
 use crate::env::encryption::Keyring;
 
 /// The unit in which images take room.
@@ -89,6 +89,7 @@ fn compress(page: &[u8]) -> Vec<u8> {
     if padded >= PAGE_BYTES {
         return page.to_vec();
     }
+    runs::shorten_offsets(&mut buffer[..length], page);
 
     let mut image = Vec::with_capacity(padded);
     image.extend_from_slice(&(length as u16).to_le_bytes());

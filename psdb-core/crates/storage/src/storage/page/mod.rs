@@ -24,7 +24,7 @@
 //! - `leaf`, `branch`: what the cells hold.
 //! - `overflow`: chains of pages for values that are too long for a cell.
 //! - `hints`: a shortcut to a key, in memory only.
-//! - `image`: a page as the file stores it.
+//! - `image`: a page as the file stores it. `runs` makes it quicker to decompress.
 //!
 //! Invariants:
 //! 1. A decoded page has only valid cells in strictly ascending order, whatever the bytes were. So
@@ -38,6 +38,7 @@ mod hints;
 pub(super) mod image;
 mod leaf;
 mod overflow;
+mod runs;
 mod slots;
 
 #[cfg(test)]
