@@ -190,7 +190,8 @@ impl Superblock {
             return Err(format!("its note has {note_length} bytes; the limit is {MAX_NOTE_BYTES}"));
         }
         let rest = &bytes[NOTE + note_length..map.map_or(PAGE_BYTES, |_| MAP)];
-        if rest.iter().any(|byte| *byte != 0) {
+        // Without an early end, this reads many bytes at a time.
+        if rest.iter().fold(0, |bits, byte| bits | byte) != 0 {
             return Err("the bytes behind its note are not zero".into());
         }
 
