@@ -42,7 +42,7 @@ fn main() {
     let version = Connection::open_in_memory()
         .and_then(|it| it.query_row("PRAGMA cipher_version", [], |row| row.get::<_, String>(0)));
     report.rival(format!("SQLCipher {}", version.expect("it is SQLCipher")));
-    in_turns(&mut report, "open, get and close", 3, &|at, call| {
+    in_turns(&mut report, "open, get and close", 20, &|at, call| {
         get(&*open(at, cache_bytes[at]), call)
     });
 
