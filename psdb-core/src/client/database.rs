@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use serde::Serialize;
 
 use super::Client;
@@ -18,9 +17,9 @@ use super::read::group::GroupBy;
 use super::read::scatter::ShardAnswer;
 use super::read::stale::StaleReads;
 use super::route::idempotency::NamedRequest;
-use super::route::map_cache::Route;
+use super::route::map_cache::{FormerRoute, Route};
 use super::route::receipt::Inserted;
-use super::route::router::Router;
+use super::route::router::{Router, outdates};
 use super::route::shard_write::WriteCall;
 use super::scope::Scope;
 use super::transaction::Transaction;
@@ -34,8 +33,8 @@ use crate::protocol::{ShardStats, shard_calls};
 use crate::query::{Aggregate, Brief, BriefAnswer, Lambda, PlanTree};
 use crate::transport::BoxFuture;
 use crate::types::{
-    DatabaseId, DocumentId, Error, Limits, Outcome, Result, ShardId, validate_database_name,
-    validate_document_id,
+    DatabaseId, DocumentId, Error, Limits, Outcome, PlantedBug, Result, ShardId, is_planted,
+    validate_database_name, validate_document_id,
 };
 
 /// A database. Reads are linearizable, writes durable on a quorum before they are acknowledged.
@@ -99,7 +98,7 @@ impl Database {
     }
 
     /// The same handle, whose writes and transactions fail with [`Error::DatabaseGone`] if another
-    /// database has the name.
+    /// database has the name. After a resharding they only get the answers of earlier attempts.
     pub(super) fn with_id(&self, id: DatabaseId) -> Database {
         Database { id: Some(id), ..self.clone() }
     }
@@ -107,7 +106,8 @@ impl Database {
     /// Refuses the route to another database than that of [`Database::with_id`].
     pub(super) fn check_route(&self, route: &Route) -> Result<()> {
         match self.id {
-            Some(database) if database != route.info.id => Err(Error::DatabaseGone { database }),
+            Some(database) if !route.has_had_id(database) => Err(Error::DatabaseGone { database }),
+            Some(database) if database != route.info.id => Err(Error::resharded()),
             _ => Ok(()),
         }
     }
@@ -710,6 +710,9 @@ impl Database {
 
     /// Runs a write with the route to this database. The errors of `work` have to cover all
     /// attempts; this does the same for the errors of the route.
+    ///
+    /// `work` runs again with the next layout after [`Error::resharded`]. Under an idempotency key
+    /// it begins with the former layouts, whose shards may have the answer of another attempt.
     pub(super) async fn write_routed<T, F: Future<Output = Result<T>>>(
         &self,
         call: WriteCall,
@@ -717,17 +720,48 @@ impl Database {
     ) -> Result<T> {
         self.check_name()?;
         self.check_alone("writing")?;
-        let done = self.router.with_route(&self.name, call.deadline, |route| {
-            if let Err(gone) = self.check_route(&route) {
-                return std::future::ready(Err(gone)).left_future();
+        let unsent = |error| call.unsent(error);
+        let mut left = None;
+        loop {
+            let route = self.router.route(&self.name, call.deadline).await.map_err(unsent)?;
+            let present = route.info.id;
+            let layout = self.layout_to_write(route, call, left).map_err(unsent)?;
+            let id = layout.info.id;
+            match work(layout).await {
+                Err(error) if error.is_resharded() && self.id.is_some() => return Err(error),
+                Err(error) if error.is_resharded() && id != present => left = Some(id),
+                Err(error) if outdates(&error, id) => {
+                    left = Some(id);
+                    let replaced =
+                        self.router.replace_route((&self.name, present), error, call.deadline);
+                    replaced.await.map_err(unsent)?;
+                }
+                done => {
+                    return done.inspect_err(|it| self.router.note_failure((&self.name, id), it));
+                }
             }
-            let done = work(route).map(|done| match done {
-                Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
-                done => Ok(done),
-            });
-            done.right_future()
-        });
-        done.await.map_err(|error| call.unsent(error))?
+        }
+    }
+
+    /// The layout that a write goes to, after it has found that the database has `left` another.
+    fn layout_to_write(
+        &self,
+        route: Arc<Route>,
+        call: WriteCall,
+        left: Option<DatabaseId>,
+    ) -> Result<Arc<Route>> {
+        if let Some(database) = self.id {
+            let own = route.layouts().find(|layout| layout.info.id == database);
+            return own.cloned().ok_or(Error::DatabaseGone { database });
+        }
+        let key = call.idempotency_key.filter(|_| !is_planted(PlantedBug::RetrySkipsFormerShard));
+        let Some(key) = key else { return Ok(route) };
+        let may_answer = |former: &&FormerRoute| {
+            Some(former.route.info.id) > left
+                && (key.is_retry() || !self.router.has_passed(former.is_recent_until))
+        };
+        let former = route.former.iter().find(may_answer).map(|former| former.route.clone());
+        Ok(former.unwrap_or(route))
     }
 }
 

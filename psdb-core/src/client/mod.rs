@@ -91,7 +91,7 @@ pub use {
 // What the client's methods return, so that programs need no other module.
 pub use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, IndexState, LockInfo, LockLease, MasterInfo,
-    ShardInfo, ShardStats, SkippedDocuments, WorkerInfo, WorkerStatus,
+    Resharding, ShardInfo, ShardStats, SkippedDocuments, WorkerInfo, WorkerStatus,
 };
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches

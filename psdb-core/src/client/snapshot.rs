@@ -111,6 +111,11 @@ impl Client {
                             router.forget(name);
                         }
                     }
+                    Err(left) if left.is_resharded() && !router.has_passed(deadline) => {
+                        for name in &names {
+                            router.forget(name);
+                        }
+                    }
                     Err(error) => return Err(error),
                 }
             }

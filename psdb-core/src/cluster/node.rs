@@ -466,6 +466,10 @@ impl Node {
     pub(super) fn stop<'a>(&'a mut self, network: &'a Network) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let Some(running) = self.running.take() else { return Ok(()) };
+            // Otherwise a master would take the stop for a failure of shards, and abort its work.
+            if let Some(master) = &running.handler.master {
+                master.stop_duties().await;
+            }
             network.unbind_since(&self.address, CLOSED);
             self.shut_down(running).await
         })

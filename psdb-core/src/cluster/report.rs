@@ -100,6 +100,16 @@ impl Cluster {
         running.map(|(name, handler)| (name.clone(), handler.repairs())).collect()
     }
 
+    /// Returns what `ask` reads of every running master, by name.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn ask_masters<T>(&self, ask: fn(&Master) -> T) -> BTreeMap<String, T> {
+        let nodes = self.0.nodes.lock().await;
+        let answers = nodes
+            .iter()
+            .filter_map(|(name, node)| Some((name.clone(), ask(node.handler()?.master.as_ref()?))));
+        answers.collect()
+    }
+
     /// Returns what `ask` reads of every running worker, by name.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn ask_workers<T>(&self, ask: fn(&Worker) -> T) -> BTreeMap<String, T> {

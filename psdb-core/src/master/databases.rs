@@ -124,9 +124,12 @@ impl Core {
     }
 
     /// Chooses the shards of a new database. Loads are those of the last heartbeats.
-    fn choose_shards(&self, metadata: &Metadata, requested: Option<u32>) -> Result<Vec<ShardId>> {
-        let Some(settings) = metadata.settings().filter(|_| !metadata.map().shards.is_empty())
-        else {
+    pub(super) fn choose_shards(
+        &self,
+        metadata: &Metadata,
+        requested: Option<u32>,
+    ) -> Result<Vec<ShardId>> {
+        if metadata.map().shards.is_empty() {
             let workers = metadata.workers().count();
             let needed = self.options.initial_workers.max(self.options.replicas);
             return Err(Error::Unavailable {
@@ -134,14 +137,14 @@ impl Core {
                 reason: format!("it waits for its first workers: {workers} of {needed} are here"),
                 outcome: Outcome::NotApplied,
             });
-        };
+        }
 
-        let count = requested.unwrap_or(default_shards(settings.shards));
-        if count == 0 || count > settings.shards {
+        let most = metadata.announced_shards();
+        let count = requested.unwrap_or(default_shards(most));
+        if count == 0 || count > most {
             return Err(Error::InvalidRequest {
                 reason: format!(
-                    "shards={count}: a database takes 1 to {} shards, as many as the cluster has",
-                    settings.shards
+                    "shards={count}: a database takes 1 to {most} shards, as many as the cluster has"
                 ),
             });
         }

@@ -34,6 +34,7 @@ pub mod placement;
 pub mod rebalance;
 mod reconciler;
 mod recovery;
+mod resharding;
 mod retries;
 mod service;
 mod stopped;
@@ -170,8 +171,8 @@ struct Core {
     founding: tokio::sync::Mutex<()>,
     /// Held while a master is added or removed.
     changing_members: tokio::sync::Mutex<()>,
-    /// Wakes the leader when a worker has registered.
-    worker_joined: Notify,
+    /// Wakes the leader when a worker has registered, and when a resharding begins or is aborted.
+    has_work: Notify,
     /// Measures the time of leases while this master leads.
     lease_clock: Mutex<Option<LeaseClock>, rank::LeaseCount>,
     conditions: Mutex<Conditions, rank::WorkerConditions>,
@@ -304,13 +305,18 @@ impl Master {
         }
     }
 
-    /// Stops the master. Requests under way fail with an unknown outcome.
-    pub async fn shutdown(&self) {
-        // The master's own tasks use the group, so they end first.
+    /// Stops the master's own tasks. The next leader takes up what they leave unfinished.
+    pub(crate) async fn stop_duties(&self) {
         let task = self.background_task.lock().take();
         if !self.shared.stop.end(task.into_iter().collect(), TASKS_TIMEOUT).await {
             tracing::warn!(master = %self.name(), "a task of this master did not end in time");
         }
+    }
+
+    /// Stops the master. Requests under way fail with an unknown outcome.
+    pub async fn shutdown(&self) {
+        // The master's own tasks use the group, so they end first.
+        self.stop_duties().await;
         if let Some(core) = self.shared.core.get() {
             // The mover owns its tasks and they own it, so dropping it would not end them.
             core.mover.step_down();
@@ -406,7 +412,7 @@ impl Shared {
             mover,
             founding: tokio::sync::Mutex::default(),
             changing_members: tokio::sync::Mutex::default(),
-            worker_joined: Notify::new(),
+            has_work: Notify::new(),
             lease_clock: Mutex::default(),
             conditions: Mutex::default(),
             followers: Followers::default(),
@@ -519,8 +525,8 @@ async fn run_ticks(core: Arc<Core>) {
         }
         // A master's reserve does not grow with its log, but a start may have used it.
         core.directory.grow_reserve(0).await;
-        // The next tick comes early when a worker has joined, since the cluster may wait for it.
-        let _elapsed = core.env.timeout(core.options.tick, core.worker_joined.notified()).await;
+        // The next tick comes early if a caller, or the whole cluster, may wait for it.
+        let _elapsed = core.env.timeout(core.options.tick, core.has_work.notified()).await;
     }
 }
 

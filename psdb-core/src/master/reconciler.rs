@@ -3,7 +3,7 @@
 //! A new database has to be opened on each of its shards. A database that is cleared or deleted has
 //! to be cleared or closed there. Shards are also told which indexes they should have. Each of
 //! these steps is an entry in the shard's own log, so a worker with an old map cannot write into a
-//! deleted database.
+//! deleted database. The steps of a resharding, and of adding shards, take the same way.
 //!
 //! For a client that waits, the service does this at once. The leader's tick starts it for
 //! databases that an earlier leader left unfinished, each in a task of its own: a database whose
@@ -15,14 +15,21 @@
 //! 2. A database becomes ready only after each of its shards has confirmed that it is open.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
+use super::resharding::DocumentCopy;
 use super::{MasterOptions, placement, rebalance};
 use crate::codec::PageKey;
 use crate::env::{Env, Task};
-use crate::metadata::{Command, Metadata, Response, Unfinished};
-use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse, WorkerStatus};
+use crate::metadata::{Command, DatabaseRecord, Metadata, Response, Unfinished};
+use crate::protocol::{
+    DatabaseInfo, DatabaseTotals, IndexDefinition, LayoutName, ShardRequest, ShardResponse,
+    TransitRequest, TransitResponse, TransitStep, WorkerStatus, shard_calls,
+};
 use crate::raft::{Group, ProposeError};
 use crate::sharding::{Placement, RingSpec};
 use crate::sorted::SortedMap;
@@ -39,9 +46,9 @@ pub(super) type Finishing = SortedMap<DatabaseId, Task<()>>;
 
 /// Finishes the work on databases while this master leads.
 pub(super) struct Reconciler {
-    env: Env,
+    pub(super) env: Env,
     shards: LeaderCaller,
-    group: Group<Metadata>,
+    pub(super) group: Group<Metadata>,
 }
 
 impl Reconciler {
@@ -93,28 +100,40 @@ impl Reconciler {
             return Ok(());
         };
 
+        let alive = metadata.workers().filter(|worker| worker.status == WorkerStatus::Alive);
+        if alive.count() < options.initial_workers.max(settings.replicas) as usize {
+            return Ok(());
+        }
+        let placements = self.placements(&metadata, 0..settings.shards, options)?;
+        self.propose(&Command::PlaceShards { placements }, STEP_TIMEOUT).await.map(|_map| ())
+    }
+
+    /// Decides on which of the living workers these new shards get their replicas.
+    pub(super) fn placements(
+        &self,
+        metadata: &Metadata,
+        shards: Range<u32>,
+        options: &MasterOptions,
+    ) -> Result<BTreeMap<ShardId, Placement>> {
         let workers: Vec<(NodeId, Address)> = metadata
             .workers()
             .filter(|worker| worker.status == WorkerStatus::Alive)
             .map(|worker| (worker.node, worker.address.clone()))
             .collect();
-        if workers.len() < options.initial_workers.max(settings.replicas) as usize {
-            return Ok(());
-        }
-
-        let replicas = settings.replicas as usize;
+        let replicas = metadata.settings().map_or(0, |settings| settings.replicas as usize);
         let spec = RingSpec::default();
-        let placed = placement::place_shards(settings.shards, replicas, &workers, spec);
+        let placed = placement::place_shards(shards.end, replicas, &workers, spec);
         let mut placements = placed.map_err(|error| Error::Unavailable {
             what: "the cluster".into(),
             reason: error.to_string(),
             outcome: Outcome::NotApplied,
         })?;
+        placements.retain(|shard, _| shards.contains(&shard.0));
 
         // Improve the placement by zones and capacities. This costs nothing now, since the shards
         // are still empty.
         let addresses: BTreeMap<NodeId, Address> = workers.into_iter().collect();
-        let known = super::mover::Workers::of(&metadata, self.env.now(), options);
+        let known = super::mover::Workers::of(metadata, self.env.now(), options);
         for planned in rebalance::plan_moves(&known.seats, &placements) {
             let (Some(placement), Some(address)) =
                 (placements.get_mut(&planned.shard), addresses.get(&planned.to))
@@ -124,15 +143,40 @@ impl Reconciler {
             placement.replicas.remove(&planned.from);
             placement.replicas.insert(planned.to, address.clone());
         }
+        Ok(placements)
+    }
 
-        self.propose(&Command::PlaceShards { placements }, STEP_TIMEOUT).await.map(|_map| ())
+    /// Tells all shards that the cluster has grown, and then lets clients use the new ones.
+    pub(super) async fn announce_shards(&self, timeout: Duration) -> Result<(), ProposeError> {
+        let metadata = self.group.state();
+        let shards = metadata.all_shards();
+        if metadata.announced_shards() < shards {
+            let all: Vec<ShardId> = (0..shards).map(ShardId).collect();
+            self.step_on(&all, &TransitStep::KeepKeyHomes(metadata.first_shards()), timeout)
+                .await?;
+            self.propose(&Command::ShardsAnnounced { shards }, timeout).await?;
+        }
+        Ok(())
     }
 
     /// Starts a task for the next step of every unfinished database, unless one is `under_way`.
     /// Waits for none of them.
     pub(super) fn finish_databases(self: &Arc<Self>, under_way: &mut Finishing) {
         under_way.retain(|_, work| !work.is_finished());
-        for unfinished in self.group.state().unfinished() {
+        let metadata = self.group.state();
+        if metadata.announced_shards() < metadata.all_shards() {
+            // No database has this id.
+            under_way.entry(DatabaseId(0)).or_insert_with(|| {
+                let reconciler = self.clone();
+                self.env.spawn(async move {
+                    if let Err(error) = reconciler.announce_shards(STEP_TIMEOUT).await {
+                        tracing::warn!(%error, "the new shards are not ready yet");
+                    }
+                })
+            });
+        }
+
+        for unfinished in metadata.unfinished() {
             // One step of a database at a time. A later tick starts the next one.
             under_way.entry(unfinished.database().id).or_insert_with(|| {
                 let reconciler = self.clone();
@@ -147,7 +191,14 @@ impl Reconciler {
     }
 
     async fn finish(&self, unfinished: &Unfinished) -> Result<(), ProposeError> {
+        let layout = LayoutName::parse(&unfinished.database().name);
         match unfinished {
+            Unfinished::Open(target) if layout.is_some() => {
+                Box::pin(DocumentCopy::run(self, target)).await
+            }
+            Unfinished::Index(..) if let Some(former) = layout => {
+                self.end_fences(former.owner()).await
+            }
             Unfinished::Open(database) => self.open(database, STEP_TIMEOUT).await.map(drop),
             Unfinished::Clear(database, token) => {
                 self.clear(database, *token, STEP_TIMEOUT).await.map(drop)
@@ -206,6 +257,63 @@ impl Reconciler {
         }
     }
 
+    /// Tells the shards how a resharding has ended: first those that serve the database, and then
+    /// those that it has left.
+    pub(super) async fn end_fences(&self, name: &str) -> Result<(), ProposeError> {
+        let metadata = self.group.state();
+        let Some(present) = metadata.database(name) else { return Ok(()) };
+        if let Some(version) = present.index_news.pending {
+            self.tell_indexes(&present.info, version, STEP_TIMEOUT).await?;
+        }
+
+        for DatabaseRecord { info, index_news, .. } in metadata.former_layouts(name) {
+            let Some(version) = index_news.pending else { continue };
+            let feed = info.indexes.iter().find_map(IndexDefinition::feed);
+            let depart = TransitStep::Depart { database: info.id, feed };
+            self.step_on(&info.shards, &depart, STEP_TIMEOUT).await?;
+            self.propose(&Command::IndexesTold { id: info.id, version }, STEP_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies a step of a resharding on these shards at once. One that fails stops no other.
+    pub(super) async fn step_on(
+        &self,
+        shards: &[ShardId],
+        step: &TransitStep,
+        timeout: Duration,
+    ) -> Result<()> {
+        let ask =
+            |shard: &ShardId| self.transit(*shard, TransitRequest::Step(step.clone()), timeout);
+        join_all(shards.iter().map(ask)).await.into_iter().try_for_each(|done| done.map(drop))
+    }
+
+    /// The totals of a database on one shard, also while it is fenced.
+    pub(super) async fn totals(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        timeout: Duration,
+    ) -> Result<DatabaseTotals> {
+        match self.transit(shard, TransitRequest::Totals(database), timeout).await? {
+            TransitResponse::Totals(totals) => Ok(totals),
+            _ => Err(shard_calls::unexpected(shard)),
+        }
+    }
+
+    pub(super) async fn transit(
+        &self,
+        shard: ShardId,
+        request: TransitRequest,
+        timeout: Duration,
+    ) -> Result<TransitResponse> {
+        let request = ShardRequest::Transit(Box::new(request));
+        match ask(&self.shards, shard, &self.replicas_of(shard), &request, timeout).await? {
+            ShardResponse::Transit(response) => Ok(*response),
+            _ => Err(shard_calls::unexpected(shard)),
+        }
+    }
+
     /// Closes a database on each of its shards, then removes it from the metadata.
     pub(super) async fn delete(
         &self,
@@ -235,7 +343,11 @@ impl Reconciler {
                 let shard = *shard;
                 let replicas = self.replicas_of(shard);
                 self.env.spawn(async move {
-                    change_database(&caller, shard, &replicas, &request, timeout).await
+                    match ask(&caller, shard, &replicas, &request, timeout).await? {
+                        ShardResponse::DatabaseChanged { removed } => Ok(removed),
+                        ShardResponse::Indexes(_) => Ok(0),
+                        _ => Err(Error::unexpected_response("a shard")),
+                    }
                 })
             })
             .collect();
@@ -255,7 +367,7 @@ impl Reconciler {
         map.shards.get(&shard).map(Placement::addresses).unwrap_or_default()
     }
 
-    async fn propose(
+    pub(super) async fn propose(
         &self,
         command: &Command,
         timeout: Duration,
@@ -267,18 +379,13 @@ impl Reconciler {
     }
 }
 
-async fn change_database(
+async fn ask(
     caller: &LeaderCaller,
     shard: ShardId,
     replicas: &[Address],
     request: &ShardRequest,
     timeout: Duration,
-) -> Result<u64> {
-    let group = GroupId::of_shard(shard);
-    let what = format!("shard {shard}");
-    match caller.call(&what, Service::Shard, group, replicas, request, timeout).await? {
-        ShardResponse::DatabaseChanged { removed } => Ok(removed),
-        ShardResponse::Indexes(_) => Ok(0),
-        _ => Err(Error::unexpected_response("a shard")),
-    }
+) -> Result<ShardResponse> {
+    let (what, group) = (format!("shard {shard}"), GroupId::of_shard(shard));
+    caller.call(&what, Service::Shard, group, replicas, request, timeout).await
 }

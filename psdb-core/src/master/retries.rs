@@ -103,12 +103,19 @@ impl Core {
             _ => return Err(Error::key_of_another_write()),
         };
 
+        let metadata = self.group.state();
         if let Response::Database(first) | Response::Clearing { database: first, .. } = &response
-            && write.content.is_some()
             && first.state != DatabaseState::Deleting
-            && self.group.state().database(&first.name).is_some_and(|it| it.info.id != first.id)
+            && let Some(present) =
+                metadata.database(&first.name).filter(|it| it.info.id != first.id)
         {
-            return Err(Error::key_of_deleted_database(&first.name));
+            let is_resharded = metadata.has_had_id(&first.name, first.id);
+            if is_resharded && matches!(response, Response::Database(_)) {
+                return Ok(Response::Database(present.info.clone()));
+            }
+            if !is_resharded && write.content.is_some() {
+                return Err(Error::key_of_deleted_database(&first.name));
+            }
         }
         Ok(response)
     }

@@ -25,7 +25,7 @@ use crate::protocol::{
 use crate::raft::ProposeError;
 use crate::sharding::Placement;
 use crate::sorted::{Gather as _, SortedMap};
-use crate::types::{Error, Feature, LogIndex, NodeId, Outcome, Result, ShardId};
+use crate::types::{Error, Feature, LogIndex, NodeId, Outcome, Result, ShardId, Timestamp};
 
 pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
 
@@ -119,9 +119,40 @@ impl Core {
             }
             MasterRequest::GetPageKey => Ok(MasterResponse::PageKey(page_key(&metadata)?)),
             MasterRequest::GetMap => {
-                let map = (**metadata.map()).clone();
-                Ok(MasterResponse::Map(map, self.master_addresses()))
+                Ok(MasterResponse::Map(metadata.announced_map(), self.master_addresses()))
             }
+            MasterRequest::GetFirstShards => {
+                Ok(MasterResponse::ShardCount(metadata.first_shards()))
+            }
+            MasterRequest::GrowCluster { shards } => {
+                Box::pin(self.grow(shards, timeout)).await?;
+                Ok(MasterResponse::Done)
+            }
+            MasterRequest::Reshard { name, id, shards } => {
+                Box::pin(self.reshard((&name, id), shards, timeout)).await?;
+                Ok(MasterResponse::Done)
+            }
+            MasterRequest::AbortResharding { name } => {
+                Box::pin(self.abort_resharding(&metadata, &name, timeout)).await?;
+                Ok(MasterResponse::Done)
+            }
+            MasterRequest::GetResharding { name } => {
+                Ok(MasterResponse::Resharding(Box::pin(self.resharding(&metadata, &name)).await?))
+            }
+            MasterRequest::NoteBackup { age } => {
+                self.require(Feature::LastBackup, timeout).await?;
+                let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+                let began_at = Timestamp(self.env.now().0.saturating_sub(millis));
+                self.propose(&Command::NoteBackup { began_at }, timeout).await?;
+                Ok(MasterResponse::Done)
+            }
+            MasterRequest::GetBackupAge => {
+                let age = |time: Timestamp| self.env.now().0.saturating_sub(time.0);
+                Ok(MasterResponse::BackupAge(
+                    metadata.last_backup().map(age).map(Duration::from_millis),
+                ))
+            }
+            MasterRequest::GetLayouts { name } => Ok(self.layouts(&metadata, &name)?),
             MasterRequest::Heartbeat(heartbeat) => {
                 let reply = self.heartbeat(metadata, heartbeat, timeout).await?;
                 Ok(MasterResponse::Heartbeat(reply))
@@ -274,7 +305,7 @@ impl Core {
         if !is_registered {
             let command = Command::RegisterWorker(registration(&heartbeat));
             self.propose(&command, timeout).await?;
-            self.worker_joined.notify_one();
+            self.has_work.notify_one();
         } else if known.is_some_and(Health::revives) {
             let status = WorkerStatus::Alive;
             self.propose(&Command::SetWorkerStatus { worker: node, status }, timeout).await?;
@@ -399,7 +430,7 @@ fn best_report(loads: &Loads, shard: ShardId) -> Option<(NodeId, ShardLoad)> {
 }
 
 /// The database called `name`, unless it is being deleted.
-fn find_database(metadata: &Metadata, name: &str) -> Result<DatabaseInfo> {
+pub(super) fn find_database(metadata: &Metadata, name: &str) -> Result<DatabaseInfo> {
     metadata
         .database(name)
         .map(|record| record.info.clone())

@@ -26,7 +26,7 @@ pub enum Command {
     Found {
         /// The cluster's number, a random one.
         cluster: u64,
-        /// How many shards it gets, permanently.
+        /// How many shards it gets.
         shards: u32,
         /// How many replicas each shard gets.
         replicas: u32,
@@ -235,6 +235,43 @@ pub enum Command {
     },
     /// Makes one worker the only replica of some shards. From level 5 on.
     RecoverShards(Box<super::Survival>),
+    /// Adds shards to the map. Next, all shards have to be told. From level 5 on. Repeatable.
+    AddShards {
+        /// The replicas of each new shard.
+        placements: BTreeMap<ShardId, Placement>,
+    },
+    /// All shards up to a number know that the cluster has grown. From level 5 on. Repeatable.
+    ShardsAnnounced {
+        /// That number.
+        shards: u32,
+    },
+    /// Creates the target of a resharding, unless the database has or gets as many shards. From
+    /// level 5 on. Repeatable.
+    BeginResharding {
+        /// The database.
+        source: DatabaseId,
+        /// The shards that it gets.
+        shards: Vec<ShardId>,
+        /// The hash ring that finds the shard of a document there.
+        ring: RingSpec,
+    },
+    /// The source is fenced and its copy is exact, so the copy gets its name. Repeatable.
+    SwitchLayout {
+        /// The copy.
+        target: DatabaseId,
+    },
+    /// Ends a resharding that has not switched. Repeatable.
+    AbortResharding {
+        /// The copy.
+        target: DatabaseId,
+        /// The cause.
+        reason: String,
+    },
+    /// Notes a complete backup. From level 5 on. Repeatable.
+    NoteBackup {
+        /// When it began, by the clock of the leader.
+        began_at: Timestamp,
+    },
 }
 
 /// What a worker reports of itself when it starts.

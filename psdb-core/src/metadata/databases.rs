@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::indexes::IndexNews;
 use super::{Command, Metadata, Response, Settings, invalid, not_yet};
-use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition};
+use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, LayoutName};
 use crate::sorted::SortedSet;
 use crate::types::{DatabaseId, Error, OwnDatabase, Result, ShardId, Timestamp};
 
@@ -200,7 +200,7 @@ impl Metadata {
     /// Begins to delete the database called `name`; with an `id`, only if it has that one.
     pub(super) fn begin_delete(&mut self, name: &str, id: Option<DatabaseId>) -> Result<Response> {
         let mut record = self.named(name)?;
-        if id.is_some_and(|id| id != record.info.id) {
+        if id.is_some_and(|id| !self.has_had_id(name, id)) {
             return Err(Error::DatabaseNotFound { name: name.into() });
         }
         record.info.state = DatabaseState::Deleting;
@@ -224,12 +224,17 @@ impl Metadata {
         let name = record.info.name.clone();
         self.names.remove(name.as_str());
         self.databases.remove(&id);
+        if self.abort_reasons.contains_key(&id) {
+            Arc::make_mut(&mut self.abort_reasons).remove(&id);
+        }
         Ok(Response::Done)
     }
 
-    /// A copy of the record called `name`, to be changed and put back.
+    /// A copy of the record called `name`, to be changed and put back. No request names the
+    /// records of a resharding.
     pub(super) fn named(&self, name: &str) -> Result<DatabaseRecord> {
-        self.database(name).cloned().ok_or_else(|| Error::DatabaseNotFound { name: name.into() })
+        let record = self.database(name).filter(|_| LayoutName::parse(name).is_none());
+        record.cloned().ok_or_else(|| Error::DatabaseNotFound { name: name.into() })
     }
 
     /// A copy of the record with this id, unless it is being deleted.
@@ -242,8 +247,11 @@ impl Metadata {
 
     /// Stores a new or changed record.
     pub(super) fn put(&mut self, record: DatabaseRecord) -> DatabaseInfo {
-        let info = record.info.clone();
-        self.databases.insert(info.id, Arc::new(record));
+        let (info, record) = (record.info.clone(), Arc::new(record));
+        self.databases.insert(info.id, record.clone());
+        if !OwnDatabase::is_reserved(&info.name) {
+            self.change_other_layouts(&record);
+        }
         info
     }
 }

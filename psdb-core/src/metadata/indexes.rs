@@ -35,7 +35,7 @@ pub struct IndexNews {
 }
 
 impl IndexNews {
-    fn changed(self) -> IndexNews {
+    pub(super) fn changed(self) -> IndexNews {
         let version = self.version + 1;
         IndexNews { version, pending: Some(version) }
     }

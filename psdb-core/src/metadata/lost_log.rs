@@ -15,7 +15,7 @@
 use std::sync::Arc;
 
 use super::Metadata;
-use crate::protocol::DatabaseState;
+use crate::protocol::{DatabaseState, LayoutName};
 
 /// More numbers than are used between two checkpoints.
 const NUMBERS_SKIPPED: u64 = 1_000_000;
@@ -32,11 +32,18 @@ impl Metadata {
             if changed.info.state == DatabaseState::Deleting {
                 continue;
             }
-            changed.info.state = DatabaseState::Creating;
+            match LayoutName::parse(&changed.info.name) {
+                // It may have switched, and then has the only copy of the documents.
+                Some(LayoutName::Target(_)) => {
+                    changed.info.name = self.recovered_name(changed.info.id);
+                }
+                Some(LayoutName::Former(..)) => {}
+                None => changed.info.state = DatabaseState::Creating,
+            }
             changed.pending_clear = None;
             changed.index_news.version += NUMBERS_SKIPPED;
             changed.index_news.pending = Some(changed.index_news.version);
-            self.databases.insert(changed.info.id, record);
+            self.rename(changed.clone());
         }
     }
 }

@@ -101,6 +101,7 @@ impl Metadata {
             }
         }
         self.lost_workers.extend(lost);
+        self.abort_all_reshardings("a shard was recovered from one replica");
         for (database, constraint) in &in_doubt {
             self.make_pending(*database, constraint, epoch.0);
         }

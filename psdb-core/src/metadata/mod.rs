@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! Command ──▶ Metadata::apply ──▶ Response
-//!             settings    the cluster's number and size; set once, by `Found`
+//!             settings    the cluster's number and size; set by `Found`
 //!             databases   Creating ─▶ Ready ⇄ Clearing, and from any of them ─▶ Deleting ─▶ gone
 //!             workers     name, address, incarnation, health, load per shard
 //!             map         shard ─▶ replicas; its version is the epoch
@@ -24,6 +24,7 @@
 //! - `workers`: registration, health and reported load.
 //! - `moves`: moves of replicas, and workers that are drained and removed.
 //! - `shards`: the shard map, and the load of shards by the workers' reports.
+//! - `growth`: adding shards. `resharding`: moving a database to other shards.
 //! - `locks`, `lock_command`: leases with fencing tokens.
 //! - `snapshot`: the state as bytes.
 //! - `lost_log`: how a single node continues after its log was lost.
@@ -46,6 +47,7 @@
 mod access;
 mod command;
 mod databases;
+mod growth;
 mod indexes;
 mod key_content;
 mod lock_command;
@@ -53,6 +55,7 @@ mod locks;
 mod lost_log;
 mod lost_workers;
 mod moves;
+mod resharding;
 mod resumption;
 mod shards;
 mod snapshot;
@@ -60,7 +63,7 @@ mod snapshot;
 mod tests;
 mod workers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::sync::Arc;
 
@@ -90,7 +93,7 @@ pub use workers::WorkerRecord;
 const TREE: &[u8] = b"metadata";
 const KEY: &[u8] = b"state";
 
-/// The settings that a cluster gets when it is founded. They never change.
+/// The settings that a cluster gets when it is founded. Only the number of shards changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// The cluster's number, a random one.
@@ -130,6 +133,12 @@ pub struct Metadata {
     page_key: Option<PageKey>,
     /// Who may do what.
     access: Arc<AccessRules>,
+    /// `None` until shards are added.
+    growth: Option<growth::Growth>,
+    /// For each database whose last resharding was aborted, the cause.
+    abort_reasons: Arc<BTreeMap<DatabaseId, String>>,
+    /// When the newest complete backup began.
+    last_backup: Option<Timestamp>,
     /// The level of the group. It is not stored here: the group sets it after each opening.
     level: u32,
 }
@@ -143,6 +152,11 @@ impl Metadata {
     /// The key that signs page tokens; `None` until it is drawn.
     pub fn page_key(&self) -> Option<PageKey> {
         self.page_key
+    }
+
+    /// When the newest complete backup began, by the clock of the masters; `None` before the first.
+    pub fn last_backup(&self) -> Option<Timestamp> {
+        self.last_backup
     }
 
     /// The shard map. It has epoch 0 and no shards until they are placed.
@@ -267,6 +281,25 @@ impl Metadata {
             Command::ChangeAccess { change, key } => self.change_access(time, change, key),
             Command::Resume(found) => self.resume(time, *found),
             Command::RecoverShards(found) => self.recover_shards(time, *found),
+            Command::AddShards { placements } => self.add_shards(placements),
+            Command::ShardsAnnounced { shards } => {
+                self.shards_announced(shards);
+                Ok(Response::Done)
+            }
+            Command::BeginResharding { source, shards, ring } => {
+                self.begin_resharding(time, source, (shards, ring))
+            }
+            Command::SwitchLayout { target } => self.switch(time, target),
+            Command::AbortResharding { target, reason } => {
+                self.abort_resharding(target, &reason);
+                Ok(Response::Done)
+            }
+            Command::NoteBackup { began_at } => {
+                // A time that a wrong clock has given must not hide the later backups.
+                let known = self.last_backup.filter(|known| *known <= time);
+                self.last_backup = known.max(Some(began_at));
+                Ok(Response::Done)
+            }
             Command::Keyed { content, command } => {
                 let response = Box::new(Metadata::apply(self, position, *command)?);
                 Ok(Response::Keyed { content, response })

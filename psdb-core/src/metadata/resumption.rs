@@ -25,8 +25,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::shards::check_complete;
-use super::{DatabaseRecord, IndexNews, Metadata, Registration, Response, WorkerRecord};
-use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, TokenMark};
+use super::{DatabaseRecord, IndexNews, Metadata, Registration, Response, Settings, WorkerRecord};
+use crate::protocol::{
+    DatabaseInfo, DatabaseState, IndexDefinition, LEFT_VERSION, LayoutName, TokenMark,
+};
 use crate::sharding::{Placement, RingSpec, ShardMap};
 use crate::types::{DatabaseId, Epoch, Generation, NodeId, Result, ShardId, Timestamp};
 
@@ -58,11 +60,18 @@ impl Metadata {
     }
 
     pub(super) fn resume(&mut self, time: Timestamp, found: Resumption) -> Result<Response> {
-        let Resumption { generation, lost, workers, placements, databases } = found;
+        let Resumption { generation, lost, workers, placements, mut databases } = found;
         if generation <= self.generation() {
             return Ok(Response::Done);
         }
-        check_complete(&placements, self.founded()?, self.fewest_replicas())?;
+        // The survivor may have missed new shards, or logged some that never were.
+        let shards = self.announced_shards().max(placements.len() as u32);
+        check_complete(
+            &placements,
+            Settings { shards, ..self.founded()? },
+            self.fewest_replicas(),
+        )?;
+        self.set_shards(shards);
 
         let first = generation.first();
         self.last_database = first;
@@ -87,6 +96,7 @@ impl Metadata {
             self.workers.insert(record.node, Arc::new(record));
         }
 
+        self.resume_reshardings(time, &mut databases);
         self.resume_databases(time, first, databases);
         Ok(Response::Done)
     }
@@ -109,7 +119,10 @@ impl Metadata {
         for record in known {
             let mut record = DatabaseRecord { pending_clear: None, ..(*record).clone() };
             let found = found.remove(&record.info.id).unwrap_or_default();
-            if record.info.shards.iter().all(|shard| found.shards.contains(shard)) {
+            // The documents of one that has left are in another database.
+            let is_replaced = found.definitions.0 == LEFT_VERSION
+                && LayoutName::parse(&record.info.name).is_none();
+            if record.info.shards.iter().all(|shard| found.shards.contains(shard)) && !is_replaced {
                 record.info.state = DatabaseState::Ready;
                 record.info.indexes = found.definitions.1;
                 record.index_news = index_news;
@@ -119,13 +132,15 @@ impl Metadata {
             self.put(record);
         }
 
-        for (id, FoundDatabase { shards, definitions: (_, indexes) }) in found {
-            let mut name = format!("recovered-{id}");
-            while self.names.get(name.as_str()).is_some() {
-                name.push('_');
-            }
+        for (id, FoundDatabase { shards, definitions: (version, indexes) }) in found {
+            let name = self.recovered_name(id);
             self.names.insert(name.as_str().into(), id);
-            let (state, ring) = (DatabaseState::Ready, RingSpec::default());
+            let state = if version == LEFT_VERSION {
+                DatabaseState::Deleting
+            } else {
+                DatabaseState::Ready
+            };
+            let ring = RingSpec::default();
             let info =
                 DatabaseInfo { name, id, state, shards, ring, indexes, deny_full_scan: false };
             let (pending_clear, last_clear) = (None, None);
@@ -140,6 +155,15 @@ impl Metadata {
         for (database, constraint) in &in_doubt {
             self.make_pending(*database, constraint, version);
         }
+    }
+
+    /// A free name for a database whose own name is lost.
+    pub(super) fn recovered_name(&self, id: DatabaseId) -> String {
+        let mut name = format!("recovered-{id}");
+        while self.names.get(name.as_str()).is_some() {
+            name.push('_');
+        }
+        name
     }
 
     /// Whether a shard of a database continues from one worker, and its constraints could not be

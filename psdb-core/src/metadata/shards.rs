@@ -1,9 +1,9 @@
 //! The shards: where their replicas are, and their load by the workers' reports.
 //!
 //! The shard map is made once, when enough workers have joined. Later it changes with the addresses
-//! of the workers, and with moves. Every replica reports its load with its worker's heartbeats. If
-//! several replicas of a shard report that they lead, the one with the highest term counts, as in
-//! Raft.
+//! of the workers, with moves, and when shards are added. Every replica reports its load with its
+//! worker's heartbeats. If several replicas of a shard report that they lead, the one with the
+//! highest term counts, as in Raft.
 //!
 //! Invariants:
 //! 1. The map is empty, or it has every shard of the cluster, with the number of replicas that the
@@ -36,7 +36,7 @@ pub struct ShardSummary {
 impl Metadata {
     /// The load of every shard of the cluster. It decides which shards a new database gets.
     pub fn shard_summaries(&self) -> BTreeMap<ShardId, ShardSummary> {
-        let shards = self.settings.map_or(0, |settings| settings.shards);
+        let shards = self.announced_shards();
         let mut summaries: BTreeMap<ShardId, ShardSummary> =
             (0..shards).map(|shard| (ShardId(shard), ShardSummary::default())).gather();
 
@@ -135,19 +135,24 @@ impl Metadata {
         }
 
         check_complete(&placements, settings, settings.replicas)?;
-        for (node, address) in placements.values_mut().flat_map(|p| p.replicas.iter_mut()) {
-            // The worker's address may have changed since the placement was decided.
-            let worker = self.worker(*node);
-            let worker = worker.ok_or_else(|| invalid(format!("no worker has number {node}")))?;
-            *address = worker.address.clone();
-        }
         for placement in placements.values_mut() {
-            *placement = Placement::founded(std::mem::take(&mut placement.replicas));
+            *placement = self.with_addresses(std::mem::take(placement))?;
         }
 
         let map = ShardMap { epoch: Epoch(self.map.epoch.0 + 1), shards: placements };
         self.map = Arc::new(map.clone());
         Ok(Response::Map(map))
+    }
+
+    /// The placement of a new shard on the same workers. Their addresses may have changed since it
+    /// was decided.
+    pub(super) fn with_addresses(&self, mut placement: Placement) -> Result<Placement> {
+        for (node, address) in &mut placement.replicas {
+            let worker = self.worker(*node);
+            let worker = worker.ok_or_else(|| invalid(format!("no worker has number {node}")))?;
+            *address = worker.address.clone();
+        }
+        Ok(Placement::founded(placement.replicas))
     }
 
     /// Puts a worker's current address into the map. Raises the epoch if that changes the map.

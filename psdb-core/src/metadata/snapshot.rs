@@ -4,6 +4,9 @@
 //! LeaseTime(time)        from level 1 of the group on
 //! Access(rules)          if there have been users, from level 2 on
 //! LostWorkers(numbers)   if there are any, from level 5 on
+//! Growth(numbers)        if shards were added, from level 5 on
+//! AbortReasons(texts)    if there are any, from level 5 on
+//! LastBackup(time)       if there was one, from level 5 on
 //! Header { settings, counters, map, numbers of databases, workers and locks }
 //! Database(record) ...   by id
 //! Worker(record) ...     by number
@@ -15,13 +18,14 @@
 //! frames are missing at the end. It reads exactly what `save` has written, so other data may
 //! follow in the same stream.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::databases::check_shards;
+use super::growth::Growth;
 use super::locks::{LockRecord, check_record};
 use super::shards::check_complete;
 use super::{DatabaseRecord, Metadata, Settings, WorkerRecord};
@@ -30,7 +34,7 @@ use crate::codec::frames::{self, ReadError};
 use crate::protocol::{AccessRules, DatabaseState, IndexDefinition, TokenRecord};
 use crate::raft::StateError;
 use crate::sharding::ShardMap;
-use crate::types::{Epoch, NodeId, Result as Checked, Timestamp};
+use crate::types::{DatabaseId, Epoch, NodeId, Result as Checked, Timestamp};
 
 /// One frame.
 #[derive(Serialize, Deserialize)]
@@ -42,6 +46,9 @@ enum Record {
     LeaseTime(Timestamp),
     Access(AccessRules),
     LostWorkers(BTreeSet<NodeId>),
+    Growth(Growth),
+    AbortReasons(BTreeMap<DatabaseId, String>),
+    LastBackup(Timestamp),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -81,6 +88,15 @@ pub(super) fn save(state: &Metadata, sink: &mut dyn Write) -> Result<(), StateEr
     if !state.lost_workers.is_empty() {
         write(sink, &Record::LostWorkers(state.lost_workers.clone()))?;
     }
+    if let Some(growth) = state.growth {
+        write(sink, &Record::Growth(growth))?;
+    }
+    if !state.abort_reasons.is_empty() {
+        write(sink, &Record::AbortReasons((*state.abort_reasons).clone()))?;
+    }
+    if let Some(time) = state.last_backup {
+        write(sink, &Record::LastBackup(time))?;
+    }
     write(sink, &Record::Header(header))?;
     for (_, record) in &state.databases {
         write(sink, &Record::Database(record.as_ref().clone()))?;
@@ -95,20 +111,20 @@ pub(super) fn save(state: &Metadata, sink: &mut dyn Write) -> Result<(), StateEr
 }
 
 pub(super) fn load(source: &mut dyn Read) -> Result<Metadata, StateError> {
-    let (lease_time, first) = match read(source)? {
-        Record::LeaseTime(time) => (Some(time), read(source)?),
-        first => (None, first),
-    };
-    let (access, first) = match first {
-        Record::Access(rules) => (checked_access(rules)?, read(source)?),
-        first => (AccessRules::default(), first),
-    };
-    let (lost_workers, first) = match first {
-        Record::LostWorkers(lost) => (lost, read(source)?),
-        first => (BTreeSet::new(), first),
-    };
-    let Record::Header(header) = first else {
-        return Err(damaged("it does not begin with a header"));
+    let mut state = Metadata::default();
+    let header = loop {
+        match read(source)? {
+            Record::LeaseTime(time) => state.lease_time = Some(time),
+            Record::Access(rules) => state.access = Arc::new(checked_access(rules)?),
+            Record::LostWorkers(lost) => state.lost_workers = lost,
+            Record::Growth(growth) => state.growth = Some(growth),
+            Record::AbortReasons(reasons) => state.abort_reasons = Arc::new(reasons),
+            Record::LastBackup(time) => state.last_backup = Some(time),
+            Record::Header(header) => break header,
+            Record::Database(_) | Record::Worker(_) | Record::Lock(_) => {
+                return Err(damaged("it does not begin with a header"));
+            }
+        }
     };
 
     let mut state = Metadata {
@@ -117,12 +133,12 @@ pub(super) fn load(source: &mut dyn Read) -> Result<Metadata, StateError> {
         last_token: header.last_token,
         map: Arc::new(header.map),
         retired_masters: header.retired_masters,
-        lost_workers,
         page_key: header.page_key,
-        lease_time,
-        access: Arc::new(access),
-        ..Metadata::default()
+        ..state
     };
+    if !(state.first_shards()..=state.all_shards()).contains(&state.announced_shards()) {
+        return Err(damaged("its numbers of shards do not fit"));
+    }
 
     for _ in 0..header.databases {
         let Record::Database(record) = read(source)? else {

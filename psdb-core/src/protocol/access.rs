@@ -397,9 +397,9 @@ impl MasterRequest {
     /// The operation that this is a part of, and its subject; `None` if only nodes send it.
     pub fn operation(&self) -> Option<(Operation, &str)> {
         Some(match self {
-            MasterRequest::GetDatabase { name } | MasterRequest::RightsOn { database: name } => {
-                (Operation::GetDatabase, name)
-            }
+            MasterRequest::GetDatabase { name }
+            | MasterRequest::GetLayouts { name }
+            | MasterRequest::RightsOn { database: name } => (Operation::GetDatabase, name),
             MasterRequest::CreateDatabase { name, .. } => (Operation::CreateDatabase, name),
             MasterRequest::ClearDatabase { name, .. } => (Operation::ClearDatabase, name),
             MasterRequest::DeleteDatabase { name, .. }
@@ -408,6 +408,9 @@ impl MasterRequest {
             | MasterRequest::ReserveKey { database: name, .. } => {
                 (Operation::ConfigureDatabase, name)
             }
+            MasterRequest::Reshard { name, .. } => (Operation::Reshard, name),
+            MasterRequest::AbortResharding { name } => (Operation::AbortResharding, name),
+            MasterRequest::GetResharding { name } => (Operation::GetResharding, name),
             MasterRequest::ListDatabases | MasterRequest::ListOwnDatabases => {
                 (Operation::ListDatabases, "")
             }
@@ -432,6 +435,7 @@ impl MasterRequest {
             | MasterRequest::IsEncrypted
             | MasterRequest::GetPageKey
             | MasterRequest::GetMap
+            | MasterRequest::GetFirstShards
             | MasterRequest::GetLevel
             | MasterRequest::WhoLeads
             | MasterRequest::IndexBefore { .. } => (Operation::Route, ""),
@@ -439,15 +443,18 @@ impl MasterRequest {
             MasterRequest::RemoveWorker { .. } => (Operation::RemoveWorker, ""),
             MasterRequest::MoveShard { .. } => (Operation::MoveShard, ""),
             MasterRequest::MoveLeader { .. } => (Operation::MoveLeader, ""),
+            MasterRequest::GrowCluster { .. } => (Operation::GrowCluster, ""),
             MasterRequest::AddMaster { .. } => (Operation::AddMaster, ""),
             MasterRequest::RemoveMaster { .. } => (Operation::RemoveMaster, ""),
             MasterRequest::FinishUpgrade => (Operation::FinishUpgrade, ""),
+            MasterRequest::NoteBackup { .. } => (Operation::Backup, ""),
             MasterRequest::Compact { .. } => (Operation::Compact, ""),
             MasterRequest::GetActivity => (Operation::Activity, ""),
             MasterRequest::GetSession => (Operation::Session, ""),
             MasterRequest::ListWorkers => (Operation::ListWorkers, ""),
             MasterRequest::ListMasters => (Operation::ListMasters, ""),
             MasterRequest::ListProblems
+            | MasterRequest::GetBackupAge
             | MasterRequest::GetRelease
             | MasterRequest::CheckMaster
             | MasterRequest::CheckWorker
@@ -650,6 +657,7 @@ impl ShardRequest {
             | ShardRequest::EnsureIndexes { .. }
             | ShardRequest::Reconfigure { .. }
             | ShardRequest::HandOver { .. }
+            | ShardRequest::Transit(_)
             | ShardRequest::TakeOver => return None,
         };
         Some((operation, Subject::Database(*database)))

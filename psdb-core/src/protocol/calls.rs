@@ -109,6 +109,17 @@ calls! {
     MoveShard { shard: ShardId, from: String, to: String } -> () { Done => () }
     MoveLeader { shard: Option<ShardId>, to: String } -> () { Done => () }
     FinishUpgrade {} -> () { Done => () }
+    GrowCluster { shards: u32 } -> () { Done => () }
+    GetFirstShards {} -> u32 { ShardCount(count) => count }
+
+    Reshard { name: String, id: DatabaseId, shards: u32 } -> () { Done => () }
+    AbortResharding { name: String } -> () { Done => () }
+    GetResharding { name: String } -> super::Resharding { Resharding(state) => state }
+    GetLayouts { name: String } -> (DatabaseInfo, Vec<super::FormerLayout>)
+        { Layouts(info, former) => (info, former) }
+
+    NoteBackup { age: Duration } -> () { Done => () }
+    GetBackupAge {} -> Option<Duration> { BackupAge(age) => age }
 
     GetTokenMark {} -> super::TokenMark { TokenMark(mark) => mark }
     SkipTokens { floor: u64, database: Option<String> } -> () { Done => () }

@@ -474,6 +474,44 @@ pub enum MasterRequest {
     },
     /// Asks a worker whether its directory is encrypted. Release 0.1.2 cannot read it.
     IsEncrypted,
+    /// Gives the cluster this many shards, if it has fewer. From level 5 on. Repeatable.
+    GrowCluster {
+        /// How many it should have.
+        shards: u32,
+    },
+    /// Returns how many shards the cluster had at first. From level 5 on.
+    GetFirstShards,
+    /// Begins to move a database to other shards, unless it has or gets that many. From level 5 on.
+    Reshard {
+        /// Its name.
+        name: String,
+        /// Its id, so that a late message has no effect after a switch.
+        id: DatabaseId,
+        /// How many shards it should have.
+        shards: u32,
+    },
+    /// Aborts the resharding of a database, if it has not switched. From level 5 on.
+    AbortResharding {
+        /// Its name.
+        name: String,
+    },
+    /// Returns the state of the last resharding of a database. From level 5 on.
+    GetResharding {
+        /// Its name.
+        name: String,
+    },
+    /// Returns a database with its former layouts. From level 5 on.
+    GetLayouts {
+        /// Its name.
+        name: String,
+    },
+    /// Notes that a backup of all databases is complete. From level 5 on. Repeatable.
+    NoteBackup {
+        /// How long ago it began.
+        age: Duration,
+    },
+    /// Returns how long ago the newest complete backup began. From level 5 on.
+    GetBackupAge,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -543,4 +581,12 @@ pub enum MasterResponse {
     Compacted(Option<CompactedWorker>),
     /// Whether the directory of a worker is encrypted.
     IsEncrypted(bool),
+    /// A number of shards.
+    ShardCount(u32),
+    /// The state of a resharding.
+    Resharding(super::Resharding),
+    /// A database, and its former layouts from the oldest on.
+    Layouts(DatabaseInfo, Vec<super::FormerLayout>),
+    /// The answer to [`MasterRequest::GetBackupAge`]; `None` before the first backup.
+    BackupAge(Option<Duration>),
 }

@@ -29,6 +29,7 @@ mod owner;
 pub(crate) mod previous;
 mod problem;
 mod release;
+mod resharding;
 mod saved_users;
 mod shard;
 pub(crate) mod shard_calls;
@@ -82,6 +83,11 @@ pub use problem::ProblemKind;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use problem::{Finding, Symptom};
 pub use release::NodeRelease;
+pub use resharding::{
+    FormerLayout, LayoutName, Resharding, Scanned, TransitRequest, TransitResponse, TransitStep,
+    Unsent,
+};
+pub(crate) use resharding::{LEFT_VERSION, next_feed};
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
     After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, RecordPage,

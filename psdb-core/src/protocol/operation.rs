@@ -249,6 +249,15 @@ operations! {
     RestoreUsers: Cluster, Short, Administers;
     /// Returns the unused disk space of all workers.
     Compact: Cluster, Query, Administers;
+
+    /// Gives a cluster more shards.
+    GrowCluster: Cluster, Short, Administers;
+    /// Begins to move a database to other shards.
+    Reshard: Admin, Short, Administers;
+    /// Aborts that.
+    AbortResharding: Admin, Short, Administers;
+    /// Shows how far it is.
+    GetResharding: Read, Short, Reads;
 }
 
 impl Operation {

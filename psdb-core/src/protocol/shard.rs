@@ -306,6 +306,8 @@ pub enum ShardRequest {
     /// As [`ShardRequest::Lookups`], for replicas that need not lead. It needs level 5.
     #[doc(hidden)]
     ReplicaLookups(Lookups),
+    /// A part of a resharding, from the masters. It needs level 5.
+    Transit(Box<super::TransitRequest>),
 }
 
 impl ShardRequest {
@@ -806,6 +808,8 @@ pub enum ShardResponse {
     /// The answer to [`ShardRequest::ReplicaLookups`].
     #[doc(hidden)]
     ReplicaLookedUp(ReplicaLookedUp),
+    /// The answer to [`ShardRequest::Transit`].
+    Transit(Box<super::TransitResponse>),
 }
 
 impl ShardResponse {

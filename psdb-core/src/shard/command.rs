@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Expiring, TransactionStep};
 use crate::protocol::{
-    Commit, Commits, Committed, FeedOrder, IndexDefinition, TransactionLock, WriteOp, Written,
+    Commit, Commits, Committed, FeedOrder, IndexDefinition, TransactionLock, TransitStep, WriteOp,
+    Written,
 };
 use crate::types::{DatabaseId, DocumentId, Error, IndexName, Timestamp};
 
@@ -98,6 +99,8 @@ pub enum Command {
         /// The token of the last clearing of each database. A clearing that it lacks is done now.
         cleared: Vec<(DatabaseId, u64)>,
     },
+    /// A step of a resharding. From level 5 on.
+    Transit(Box<TransitStep>),
 }
 
 impl Command {
@@ -111,6 +114,7 @@ impl Command {
             }
             Command::Commit(all) => all.commits.iter().any(Commit::grows),
             Command::FillIndex { .. } => true,
+            Command::Transit(step) => matches!(**step, TransitStep::Receive { .. }),
             // The leader checks the disk before a vote, and nothing may be refused after it.
             Command::Transaction(_)
             | Command::Expire { .. }
@@ -137,6 +141,10 @@ impl Command {
             Command::Commit(all) => all.commits.iter().map(Commit::size_bytes).sum(),
             Command::Transaction(step) => match &**step {
                 TransactionStep::Prepare { part, .. } => part.size_bytes(),
+                _ => 0,
+            },
+            Command::Transit(step) => match &**step {
+                TransitStep::Receive { documents, .. } => documents.iter().map(|it| it.len()).sum(),
                 _ => 0,
             },
             _ => 0,

@@ -64,6 +64,13 @@ impl Command {
             Command::Expire { database, documents: Expiring::Among(ids), .. } => {
                 Some((*database, Touched::stored(ids.len() as u64)))
             }
+            Command::Transit(step) => match &**step {
+                crate::protocol::TransitStep::Receive { database, documents, deleted, .. } => {
+                    let (new, stored) = (documents.len() as u64, deleted.len() as u64);
+                    Some((*database, Touched { all: new + stored, stored }))
+                }
+                _ => None,
+            },
             _ => None,
         }
     }

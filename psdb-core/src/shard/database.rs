@@ -19,6 +19,7 @@ use super::feed::{Feed, NewRecords, Origin};
 use super::index::{Coverage, HAS_FUNCTIONS, Index, StoredIndex, hash_definition};
 use super::persistence::{StoredDatabase, documents_tree};
 use super::rules::{self, Rule};
+use super::transit::Transit;
 use super::unique::UniqueKey;
 use crate::codec::digest::{self, Hasher};
 use crate::codec::document::EncodedDocument;
@@ -96,6 +97,7 @@ pub(super) struct Database {
     pub(super) cleared: Option<Cleared>,
     pub(super) totals: Totals,
     pub(super) feed: Option<Feed>,
+    pub(super) transit: Transit,
 }
 
 impl Database {
@@ -118,6 +120,7 @@ impl Database {
             cleared: None,
             totals: Totals::default(),
             feed: None,
+            transit: Transit::default(),
         };
 
         for definition in definitions {
@@ -159,6 +162,7 @@ impl Database {
             cleared,
             totals,
             feed: None,
+            transit: Transit::default(),
         })
     }
 
@@ -291,6 +295,7 @@ impl Database {
     /// Drops the trees of all documents and all index entries. Their pages are freed gradually.
     pub(super) fn drop_trees(&self, trees: &mut Store) -> std::result::Result<(), StateError> {
         trees.drop_tree(&self.documents_tree)?;
+        self.drop_unsent(trees)?;
         for index in &self.indexes {
             index.drop_trees(trees)?;
         }
@@ -315,6 +320,7 @@ impl Database {
         if let Some(feed) = &self.feed {
             feed.hash_into(hasher);
         }
+        self.transit.encode().iter().for_each(|transit| hasher.bytes(transit));
     }
 
     /// Reads all documents and index entries and checks them against the totals and each other.

@@ -25,7 +25,9 @@ use crate::query::time_field::{TimeUnit, time_at};
 use crate::query::{Direction, Source as _};
 use crate::raft::{Position, StateError};
 use crate::storage::{self, Store};
-use crate::types::{DatabaseId, DocumentId, Error, FieldPath, Result, Timestamp, Value};
+use crate::types::{
+    DatabaseId, DocumentId, Error, FieldPath, PlantedBug, Result, Timestamp, Value, is_planted,
+};
 
 /// One command ends after the document with which it has deleted this many bytes.
 const EXPIRED_BYTES: usize = 16 << 20;
@@ -190,7 +192,11 @@ impl Shard {
         let Some(open) = self.databases.get(&database) else {
             return Ok(Response::Refused(Error::DatabaseGone { database }));
         };
-        let Some(due) = open.due(now) else { return Ok(Response::Changed { removed: 0 }) };
+        let serves = open.transit.check_serves().is_ok()
+            || open.transit.is_arriving() && is_planted(PlantedBug::TargetExpires);
+        let Some(due) = open.due(now).filter(|_| serves) else {
+            return Ok(Response::Changed { removed: 0 });
+        };
         let mut ids = match documents {
             Expiring::First(most) => due.first(trees, most)?,
             Expiring::Among(ids) => ids,

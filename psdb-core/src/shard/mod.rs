@@ -27,6 +27,7 @@
 //!   `_id`.
 //! - `copies`: how many pages a change of documents copies.
 //! - `transactions`: votes, locks and the test for conflicts.
+//! - `transit`: a database that moves to other shards.
 //! - `unique`: the values that documents claim, and the hidden databases with the claims.
 //! - `editor`, `unset`: the mutation that an edit leads to. They run before an entry is proposed.
 //! - `view`: reading. `document_scan`: reading every document.
@@ -66,6 +67,7 @@ mod snapshot_check;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod transit;
 mod unique;
 mod unset;
 mod view;
@@ -84,7 +86,7 @@ use crate::protocol::{
 use crate::raft::{Position, StateError, StateMachine};
 use crate::sorted::SortedSet;
 use crate::storage::{BPlusTree, Snapshot, Store};
-use crate::types::{DatabaseId, Error, Result, Timestamp};
+use crate::types::{Case, DatabaseId, Error, PlantedBug, Result, Timestamp, is_planted};
 
 use closed_databases::ClosedIds;
 use database::Database;
@@ -126,6 +128,8 @@ pub struct Shard {
     changed: SortedSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
     closed_changed: bool,
+    /// How many shards the cluster had at first, if it has more now.
+    key_homes: Option<u32>,
     /// The level of its group.
     level: u32,
 }
@@ -235,6 +239,7 @@ impl Shard {
         self.closed.hash_into(&mut hasher);
         self.just_deleted.hash_into(&mut hasher);
         self.transactions.hash_into(&mut hasher);
+        self.key_homes.iter().for_each(|shards| hasher.number((*shards).into()));
         hasher.finish()
     }
 
@@ -245,7 +250,11 @@ impl Shard {
     /// Notes whether a database has expiry and a feed, after its definitions may have changed.
     fn note_definitions(&mut self, id: DatabaseId) {
         let database = self.databases.get(&id);
-        let expires = database.is_some_and(|it| it.definitions().any(|it| it.expiry().is_some()));
+        // The target of a resharding gets its deletions from the source.
+        let expires = database.is_some_and(|it| {
+            it.definitions().any(|it| it.expiry().is_some())
+                && (!it.transit.is_arriving() || is_planted(PlantedBug::TargetExpires))
+        });
         let has_feed = database.is_some_and(|it| it.feed.is_some());
         for (set, is_member) in [(&mut self.expiring, expires), (&mut self.with_feed, has_feed)] {
             if is_member {
@@ -298,6 +307,10 @@ impl Shard {
         token: u64,
     ) -> Result<Response, StateError> {
         self.change(id, |database| {
+            // Its feed has to begin first.
+            if database.transit.is_arriving() {
+                return Ok(Response::Refused(Error::fenced()));
+            }
             Ok(Response::Changed { removed: database.clear(trees, token, at)? })
         })
     }
@@ -334,6 +347,9 @@ impl Shard {
         Commits { database, commits, memo }: Commits,
         bodies: Bodies,
     ) -> Result<Response, StateError> {
+        if let Err(refusal) = self.check_serves(database) {
+            return Ok(Response::Refused(refusal));
+        }
         if let Some(lock) = self.lock_against(trees, position, (database, &commits), bodies)? {
             return Ok(Response::PutOff(lock));
         }
@@ -449,6 +465,7 @@ impl StateMachine for Shard {
     fn is_final(response: &Response) -> bool {
         match response {
             Response::Committed(committed) => committed.outdated().is_none(),
+            Response::Refused(error) => error.case() != Some(Case::Fenced) && !error.is_resharded(),
             Response::PutOff(_) => false,
             _ => true,
         }
@@ -459,6 +476,7 @@ impl StateMachine for Shard {
             closed: persistence::read_closed(trees)?,
             just_deleted: persistence::read_just_deleted(trees)?,
             transactions: Transactions::open(trees)?,
+            key_homes: transit::read_key_homes(trees)?,
             ..Shard::default()
         };
         for (id, database) in persistence::read_databases(trees)? {
@@ -485,6 +503,11 @@ impl StateMachine for Shard {
         position: Position,
         command: Command,
     ) -> Result<Response, StateError> {
+        // A fence ends also if a prepared transaction puts the definitions off.
+        if let Command::SetIndexes { database, version, .. } = command {
+            self.end_transit(trees, database, version)?;
+        }
+
         // These commands may remove documents or claims that a prepared transaction has locked.
         let (documents, claims) = match command {
             Command::Clear { database, .. } => (Some(database), None),
@@ -504,6 +527,7 @@ impl StateMachine for Shard {
 
         let response = match command {
             Command::Transaction(step) => self.step(trees, position, *step),
+            Command::Transit(step) => self.transit_step(trees, position, *step),
             Command::Open { database, indexes } => Ok(self.open_database(database, indexes)),
             Command::Clear { database, token } => self.clear(trees, position, database, token),
             Command::Close { database } => self.close(trees, database),

@@ -23,6 +23,7 @@ use super::database::{Cleared, Database, Totals};
 use super::feed::Feed;
 use super::index::StoredIndex;
 use super::just_deleted::JustDeleted;
+use super::transit::Transit;
 use crate::codec::frame;
 use crate::raft::StateError;
 use crate::storage::{Snapshot, Store};
@@ -66,6 +67,7 @@ pub(super) fn write_database(
         Some(database) => trees.insert(DATABASES, &key, &frame::encode(&database.to_stored()))?,
         None => trees.remove(DATABASES, &key)?,
     };
+    Transit::flush(trees, id, database.map(|database| &database.transit))?;
     database.and_then(|database| database.feed.as_ref()).map_or(Ok(()), |feed| feed.flush(trees))
 }
 
@@ -76,7 +78,8 @@ pub(super) fn read_definitions(
     let mut found = Vec::new();
     for entry in trees.iter(DATABASES) {
         let (key, value) = entry?;
-        found.push(read_database(&key, &value)?);
+        let (id, database) = read_database(&key, &value)?;
+        found.push((id, Database { transit: Transit::read(trees, id)?, ..database }));
     }
     Ok(found)
 }

@@ -31,7 +31,7 @@ use crate::query::{
     SourceIndex,
 };
 use crate::storage::{self, BPlusTree, Range, Snapshot, StorageError, Tree};
-use crate::types::{DatabaseId, DocumentId, Error, IndexName, Result};
+use crate::types::{DatabaseId, DocumentId, Error, IndexName, PlantedBug, Result, is_planted};
 
 /// How many views of databases the view of a shard keeps.
 const KEPT_VIEWS: usize = 16;
@@ -96,6 +96,21 @@ impl ShardView {
     /// Whether the shard has forgotten the idempotency key of any transaction.
     pub(crate) fn has_forgotten_names(&self) -> Result<bool> {
         has_forgotten_names(&self.0.trees).map_err(|error| error.to_public())
+    }
+
+    /// Whether a database has moved to other shards.
+    pub(crate) fn has_left(&self, id: DatabaseId) -> bool {
+        self.0.databases.get(&id).is_some_and(|database| database.transit.has_left())
+    }
+
+    /// As [`ShardView::database`], for the request of a client. A resharding may refuse it.
+    pub(crate) fn served(&self, id: DatabaseId) -> Result<DatabaseView> {
+        let view = self.database(id)?;
+        let transit = &view.database().transit;
+        if !(is_planted(PlantedBug::FenceLetsReads) && transit.is_fenced_source()) {
+            transit.check_serves()?;
+        }
+        Ok(view)
     }
 
     /// One of its databases.

@@ -151,6 +151,7 @@ impl Database {
         changes: &mut [EntryChanges],
     ) -> Result<(), StateError> {
         context.recent.note(context.position, self.id, effects);
+        self.note_unsent(context.trees, context.position, effects)?;
         if let Some(feed) = &mut self.feed {
             feed.add(&mut context.records, origin, effects);
             if context.records.is_full() {

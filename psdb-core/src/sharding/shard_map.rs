@@ -18,7 +18,7 @@
 //!
 //! Invariants:
 //! 1. Every change of placement raises the epoch; two maps of one epoch are equal.
-//! 2. The shards of a database never change, so a document always belongs to the same shard.
+//! 2. The shards of a database id never change, so a document always belongs to the same shard.
 //! 3. A worker that gets a replica of the same shard again has another id in the Raft group.
 //! 4. `founders` never changes. So every worker that founds the group, even a late one, uses the
 //!    same members.

@@ -412,7 +412,7 @@ fn is_from_state_machine(error: &Error) -> bool {
             | Error::LockHeld { .. }
             | Error::LockNotHeld { .. }
             | Error::LockLimit { .. }
-    ) || error.case() == Some(Case::KeyOfAnotherWrite)
+    ) || matches!(error.case(), Some(Case::KeyOfAnotherWrite | Case::Resharded))
 }
 
 impl Attempts {

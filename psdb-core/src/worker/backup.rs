@@ -51,7 +51,7 @@ impl Core {
         databases: &[DatabaseId],
         saved: &[DatabaseTotals],
     ) -> Answer<ShardResponse> {
-        let views = databases.iter().map(|database| state.database(*database));
+        let views = databases.iter().map(|database| state.served(*database));
         let mut views = views.collect::<Result<VecDeque<DatabaseView>>>()?;
         let totals = views.iter().map(DatabaseView::totals).collect();
         views.retain(|view| !saved.contains(&view.totals()));

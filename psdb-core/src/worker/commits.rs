@@ -175,6 +175,7 @@ impl Core {
             );
         }
 
+        let is_planned = matches!(work, Work::Change { .. } | Work::Many(_));
         let answer = match work {
             Work::Commits { commits, keeps_ids } => {
                 self.write(replica, write, commits, keeps_ids, timeout).await
@@ -198,6 +199,18 @@ impl Core {
                 let newest = replica.recall(&request, Recall::Newest)?;
                 newest.map_or(Ok(ShardResponse::Committed(unused)), answered)
             }
+        };
+
+        // Only an entry shows whether the shard may have forgotten an earlier attempt.
+        let answer = match answer {
+            Err(ProposeError::Failed(left))
+                if left.is_resharded() && is_planned && owner.has_key && !owner.is_first =>
+            {
+                let command = write.command(Vec::new(), Note::None);
+                let applied = Box::pin(replica.propose_in_scope(Some(request), &command, timeout));
+                applied.await.and_then(answered)
+            }
+            answer => answer,
         };
 
         // Another attempt may have gone on meanwhile.

@@ -39,7 +39,7 @@ impl Core {
             let all = ShardRequest::Stats { database };
             self.expiry.state_to_read(place, &all.into(), Caller::Plain, timeout).await?.1
         };
-        let view = state.database(database)?;
+        let view = state.served(database)?;
         drop(state);
 
         Ok(match request {

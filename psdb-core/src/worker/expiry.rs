@@ -179,7 +179,7 @@ impl Expiry {
             return Ok(state);
         };
 
-        let view = state.1.database(database)?;
+        let view = state.1.served(database)?;
         let Some(due) = Box::pin(self.find_due(replica, view, ids)).await? else {
             return Ok(state);
         };
@@ -218,7 +218,7 @@ impl Expiry {
         timeout: Duration,
     ) -> Answer<()> {
         // The request itself finds out that its database is gone.
-        let Ok(view) = replica.whole_state()?.database(place.1) else { return Ok(()) };
+        let Ok(view) = replica.whole_state()?.served(place.1) else { return Ok(()) };
         match self.find_due(replica, view, ids).await? {
             Some(due) => self.delete_due(place, replica, due, caller, timeout).await.map(drop),
             None => Ok(()),

@@ -18,7 +18,7 @@ use super::fast_path::run_fast;
 use super::replicas::Replicas;
 use super::service::Answer;
 use crate::env::{Env, Task, task};
-use crate::protocol::{FeedPage, FeedRequest, SkippedDocuments};
+use crate::protocol::{FeedPage, FeedRequest, SkippedDocuments, Wanted};
 use crate::query::{BoundPrograms, Meter, Program, Programs, Purpose};
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, Shard, ShardView};
@@ -97,6 +97,7 @@ impl Feeds {
         };
         let begun = self.env.instant();
         let longest = MAX_WAIT.min(timeout / 3);
+        let first = request.stamp;
         let mut request = Arc::new(request);
         let mut skipped = SkippedDocuments::default();
         let mut is_confirmed = false;
@@ -115,6 +116,7 @@ impl Feeds {
                 .ok()
                 .flatten()
                 .map(|feed| feed.notifier.after(applied));
+            let has_left = state.has_left(request.database);
             let page = match self.page(place, state, &request, filter.as_ref()).await {
                 Ok(page) => page,
                 Err(error) if is_confirmed => return Err(ProposeError::Failed(error)),
@@ -124,7 +126,14 @@ impl Feeds {
                 }
             };
             skipped.add(page.skipped);
-            let is_over = if page.is_full { passed >= longest } else { wait.is_zero() };
+            // The feed of a database that has left has an end. A reader gets its last page first.
+            let is_at_end = has_left && page.is_idle;
+            let wants_records = !matches!(request.wanted, Wanted::Skip(_));
+            if is_at_end && wants_records && page.end == first {
+                return Err(Error::resharded().into());
+            }
+            let is_over =
+                if page.is_full { passed >= longest } else { wait.is_zero() || is_at_end };
             if is_over || !page.records.is_empty() {
                 return Ok(FeedPage { skipped, is_idle: page.is_idle && is_confirmed, ..page });
             }

@@ -82,7 +82,7 @@ impl Core {
             .state_without_intents(place.0, replica, &reads, timeout)
             .await?
             .1
-            .database(place.1)?;
+            .served(place.1)?;
         let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut step.bindings));
         let described = Described::of_filter(step.handle, &step.filter, &programs);
         let (level, now) = (replica.level(), self.env.now());

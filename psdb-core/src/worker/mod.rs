@@ -54,6 +54,7 @@ mod stale;
 mod stopped;
 mod survivor;
 mod transactions;
+mod transit;
 mod unused;
 mod wait_queues;
 

@@ -123,7 +123,7 @@ impl Core {
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
-        let view = state.database(database)?;
+        let view = state.served(database)?;
         drop(state);
 
         let programs = BoundPrograms::new(&self.programs, options.bindings);

@@ -16,6 +16,7 @@ use super::commits::Received;
 use super::expiry::Caller;
 use super::fast_path::run_fast;
 use super::intent_wait::still_locked;
+use super::transit::check_old_client;
 use super::wait_queues::QueuePlace;
 use crate::codec::{EncodedDocument, frame};
 use crate::env::Instant;
@@ -27,7 +28,7 @@ use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::{Found, Message};
-use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
+use crate::types::{Case, DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
 
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
 pub(super) const FIRST_BYTES: usize = 1 << 20;
@@ -64,7 +65,12 @@ impl Core {
         self.local_writes.note_message();
         let request = || {
             let decoded = ShardEnvelope::from_frame(&message.body);
-            decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
+            let request =
+                decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })?;
+            if frame::version_of(&message.body) != Some(frame::ENVELOPE_VERSION) {
+                check_old_client((shard, &replica), &request)?;
+            }
+            Ok(request)
         };
         frame::encode(&self.reply((shard, &replica), &request, message.timeout).await)
     }
@@ -79,7 +85,7 @@ impl Core {
         let begun = self.env.instant();
         let mut histogram = None;
 
-        // A write that meets a lock has changed nothing, and begins again when the lock is gone.
+        // A request that meets a lock or a fence has changed nothing, and begins again after it.
         let mut timeout = whole_timeout;
         let mut waiting: Option<(Instant, Vec<QueuePlace>)> = None;
         let reply = loop {
@@ -93,6 +99,16 @@ impl Core {
             let lock = match answer {
                 Ok(response) => break Reply::Done(response),
                 Err(ProposeError::NotLeader(leader)) => break Reply::NotLeader(leader),
+                Err(ProposeError::Failed(error)) if error.case() == Some(Case::Fenced) => {
+                    let (until, _) = waiting
+                        .get_or_insert_with(|| (self.intents.end_of_wait(timeout), Vec::new()));
+                    Box::pin(self.await_fence(replica, *until)).await;
+                    if self.env.instant() >= *until {
+                        break Reply::Failed(error);
+                    }
+                    timeout = whole_timeout / 2;
+                    continue;
+                }
                 Err(ProposeError::Failed(error)) if replica.can_get_around(&error) => {
                     break Reply::Failed(ask_again(shard, request().ok(), error));
                 }
@@ -290,6 +306,10 @@ impl Core {
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
+            ShardRequest::Transit(request) => {
+                let response = Box::pin(self.transit(replica, *request, timeout)).await?;
+                Ok(ShardResponse::Transit(Box::new(response)))
+            }
             // No envelope has these.
             ShardRequest::Owned { .. }
             | ShardRequest::Bound { .. }
@@ -309,8 +329,9 @@ impl Core {
         for database in databases {
             let request = ShardRequest::Stats { database }.into();
             all.push(match self.state_for(place, request, Caller::Plain, timeout).await {
-                Ok((_, state)) => state.database(database).ok().map(|view| view.stats()),
+                Ok((_, state)) => state.served(database).ok().map(|view| view.stats()),
                 Err(ProposeError::Failed(Error::DatabaseGone { .. })) => None,
+                Err(ProposeError::Failed(left)) if left.is_resharded() => None,
                 Err(error) => return Err(error),
             });
         }
@@ -372,7 +393,7 @@ impl Core {
         match request {
             ShardRequest::Get { database, ids } => {
                 let count = ids.len();
-                match self.get(replica, state.database(database)?, ids, GET_BYTES).await? {
+                match self.get(replica, state.served(database)?, ids, GET_BYTES).await? {
                     ShardResponse::Documents(documents) if documents.len() < count => {
                         let reason = format!(
                             "{count} documents have more than the limit of {GET_BYTES} bytes; read \
@@ -384,15 +405,17 @@ impl Core {
                 }
             }
             ShardRequest::GetFirst { database, ids } => {
-                self.get(replica, state.database(database)?, ids, FIRST_BYTES).await
+                self.get(replica, state.served(database)?, ids, FIRST_BYTES).await
             }
             ShardRequest::Stats { database } => {
-                Ok(ShardResponse::Stats(state.database(database)?.stats()))
+                Ok(ShardResponse::Stats(state.served(database)?.stats()))
             }
             ShardRequest::FeedState { database } => {
+                state.served(database)?;
                 Ok(ShardResponse::FeedState(state.feed(database)?.map(|feed| feed.state().into())))
             }
             ShardRequest::Indexes { database } => {
+                state.served(database)?;
                 Ok(ShardResponse::Indexes(replica.look(|shard| shard.indexes(database)).1?))
             }
             ShardRequest::ReadIndex => Ok(ShardResponse::ReadIndex(replica.applied())),
@@ -467,7 +490,7 @@ fn needs_base(request: &ShardRequest) -> bool {
         )
 }
 
-async fn database_changed(
+pub(super) async fn database_changed(
     replica: &Group<Shard>,
     command: &Command,
     timeout: Duration,

@@ -203,7 +203,11 @@ impl Client {
         });
         let info = created?;
         let id = info.id;
-        router.learn(info);
+        // The answer to a retry may show a database that was resharded since.
+        match self.idempotency_key {
+            Some(_) => router.learn(info),
+            None => router.learn_new(info),
+        }
         Ok(id)
     }
 
@@ -457,7 +461,7 @@ impl Client {
         self.await_upgrade(deadline).await
     }
 
-    async fn order(&self, call: impl MasterCall<Response = ()>) -> Result<()> {
+    pub(super) async fn order(&self, call: impl MasterCall<Response = ()>) -> Result<()> {
         self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);
         let mut attempts = Attempts::default();

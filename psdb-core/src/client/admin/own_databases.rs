@@ -35,7 +35,7 @@ impl Client {
         };
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(&request, deadline, None).await {
-            Ok(info) => self.router.learn(info),
+            Ok(info) => self.router.learn_new(info),
             Err(Error::DatabaseExists { .. }) => {}
             Err(error) => return Err(error),
         }

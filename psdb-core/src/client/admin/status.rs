@@ -18,7 +18,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join4, try_join3, try_join4};
+use futures_util::future::{join, join_all, join4, try_join4};
 
 use super::node_disk::NodeDisk;
 use super::problem::Problem;
@@ -56,6 +56,8 @@ pub struct ClusterStatus {
     pub warnings: Vec<Problem>,
     /// The disk space of each node that answers, by name. Nodes of release 0.1.2 do not report it.
     pub disks: Vec<NodeDisk>,
+    /// How long ago the newest complete backup began; `None` if the cluster knows of none.
+    pub backup_age: Option<Duration>,
 }
 
 impl ClusterStatus {
@@ -74,6 +76,7 @@ impl ClusterStatus {
             problems,
             warnings: Vec::new(),
             disks: Vec::new(),
+            backup_age: None,
         }
     }
 
@@ -266,8 +269,9 @@ impl Client {
     fn check_once(&self, deadline: Instant) -> BoxFuture<'_, Result<ClusterStatus>> {
         Box::pin(async move {
             let client = self.with_timeout(self.router.time_left(deadline));
-            let (masters, workers, mut shards) =
-                try_join3(client.masters(), client.workers(), client.shards()).await?;
+            let (masters, workers, mut shards, backup_age) =
+                try_join4(client.masters(), client.workers(), client.shards(), client.backup_age())
+                    .await?;
 
             let client = self.with_timeout(self.router.time_left(deadline));
             let of_masters = masters.iter().map(|master| client.ask_master(master));
@@ -309,7 +313,7 @@ impl Client {
                 && problems.iter().all(|problem| problem.kind() != ProblemKind::TooFewReplicas);
             warnings.extend((has_one_replica && workers.len() >= 3).then_some(Problem::OneReplica));
             let disks = NodeDisk::of(nodes.iter().filter_map(|node| node.check.as_ref()));
-            Ok(ClusterStatus { masters, workers, shards, problems, warnings, disks })
+            Ok(ClusterStatus { masters, workers, shards, problems, warnings, disks, backup_age })
         })
     }
 

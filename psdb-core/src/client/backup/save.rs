@@ -201,11 +201,17 @@ impl Backup {
         let mut deleted = 0;
         loop {
             match self.write(cluster_number(&key)).await {
-                // It was deleted after the masters had named it.
-                Err(Error::DatabaseGone { .. }) if deleted < DELETED_DATABASES => deleted += 1,
+                // A database was deleted or resharded after the masters had named it.
+                Err(error)
+                    if (matches!(error, Error::DatabaseGone { .. }) || error.is_resharded())
+                        && deleted < DELETED_DATABASES =>
+                {
+                    deleted += 1;
+                }
                 Err(error) => return Err(error),
                 Ok(summary) => {
                     let took = router.env().instant().elapsed_since(begun);
+                    self.client.note_backup(took).await;
                     let exposes_encrypted_data =
                         self.key.is_none() && self.has_encrypted_source().await;
                     if exposes_encrypted_data {

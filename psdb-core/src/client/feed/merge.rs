@@ -10,6 +10,9 @@
 //! cleared one by one, and a transaction can be before that on one and after it on another. It then
 //! goes in two halves, as the database has only the second.
 //!
+//! After a resharding the feeds of the former shards end. When all have, the reader goes on at the
+//! beginning of the next feed.
+//!
 //! Invariants:
 //! 1. The token is after exactly the records that were returned or filtered out. A call that fails
 //!    passes none.
@@ -30,7 +33,7 @@ use crate::client::route::feed_poll::{FeedPoll, Polled};
 use crate::client::route::reader_memory::Reservation;
 use crate::env::{Env, Instant};
 use crate::protocol::{Cause, FeedPage, FeedRecord, SkippedDocuments, Stamp, Wanted};
-use crate::types::{PlantedBug, Result, ShardId, is_planted};
+use crate::types::{DatabaseId, PlantedBug, Result, ShardId, is_planted};
 
 /// How long a shard waits for records, and the least time between two batches without events.
 const WAIT: Duration = Duration::from_secs(1);
@@ -70,6 +73,8 @@ struct Lane {
     head: Option<(Stamp, FeedRecord)>,
     /// Whether the other lanes wait for its first page.
     is_awaited: bool,
+    /// Whether its feed has ended with a resharding, and has no more pages.
+    has_ended: bool,
     /// The request for the next page.
     next: FeedPoll,
 }
@@ -112,6 +117,10 @@ impl Merge {
                     self.source.unpack(*shard, &polled.page.records[*passed], &mut events).await?;
                 }
                 lanes.into_iter().try_for_each(|lane| self.pass(lane))?;
+            } else if self.has_ended() {
+                Box::pin(self.go_to_next_layout()).await?;
+                // The caller gets the new token before any page of the new shards is lost.
+                return Ok(FeedBatch { events, token: Some(self.token.clone()) });
             } else {
                 Env::cooperate().await;
                 poll_fn(|context| self.receive(context)).await?;
@@ -127,6 +136,34 @@ impl Merge {
                 return Ok(FeedBatch { events, token: Some(self.token.clone()) });
             }
         }
+    }
+
+    /// The id of the database whose feed it reads.
+    pub(super) fn database(&self) -> DatabaseId {
+        self.source.id
+    }
+
+    /// Where it reads now, if that is not in the database `known`.
+    pub(super) fn layout_after(&self, known: DatabaseId) -> Option<(Source, Vec<ShardId>)> {
+        let shards = self.lanes.iter().map(|lane| lane.shard);
+        (self.source.id != known).then(|| (self.source.clone(), shards.collect()))
+    }
+
+    fn has_ended(&self) -> bool {
+        let mut ended = self.lanes.iter().map(|lane| lane.has_ended);
+        if is_planted(PlantedBug::ReaderLeavesEarly) {
+            ended.any(|it| it)
+        } else {
+            ended.all(|it| it)
+        }
+    }
+
+    async fn go_to_next_layout(&mut self) -> Result<()> {
+        let (source, shards, token) = self.source.after_resharding().await?;
+        let token = Token { now: self.token.now, ..token };
+        let skipped = std::mem::take(&mut self.skipped);
+        *self = Merge { skipped, ..Merge::new(source, &shards, (token, &[]), true) };
+        Ok(())
     }
 
     /// What another merge from the same token must not count.
@@ -184,7 +221,9 @@ impl Merge {
                     if *next > stamp || matches!(record.cause, Cause::Clear(_)) => {}
                 // All shards had voted before a part was stored. So only a client that breaks the
                 // protocol can leave an idle shard without its part, and it must not stop readers.
-                None if page.end >= stamp || page.is_idle && *asked > first.polled.received => {}
+                None if lane.has_ended
+                    || page.end >= stamp
+                    || page.is_idle && *asked > first.polled.received => {}
                 _ => return None,
             }
         }
@@ -201,7 +240,7 @@ impl Merge {
                 Some(Cause::Clear(next)) if *next == token => found.push(number),
                 Some(Cause::Clear(next)) if *next > token => {}
                 _ if last.token >= token && last.stamp <= self.token.stamps[number] => {}
-                _ if is_planted(PlantedBug::ClearNotAwaited) => {}
+                _ if lane.has_ended || is_planted(PlantedBug::ClearNotAwaited) => {}
                 _ => return None,
             }
         }
@@ -223,12 +262,15 @@ impl Merge {
         let mut received = Poll::Pending;
         for number in 0..self.lanes.len() {
             let lane = &mut self.lanes[number];
-            if lane.head.is_some() {
+            if lane.head.is_some() || lane.has_ended {
                 continue;
             }
             match lane.next.poll_unpin(context) {
                 Poll::Pending => continue,
                 Poll::Ready(Ok(page)) => self.begin_page(number, page)?,
+                Poll::Ready(Err(end)) if end.is_resharded() => {
+                    (lane.is_awaited, lane.has_ended) = (false, true);
+                }
                 Poll::Ready(Err(error)) => {
                     lane.is_awaited = false;
                     lane.next =
@@ -288,7 +330,7 @@ impl Lane {
         let polled = router.polled(page, router.env().instant());
         let wait = if is_awaited { Duration::ZERO } else { WAIT };
         let next = poll(source, (shard, counted), start, wait);
-        Lane { shard, polled, counted, passed: 0, head: None, is_awaited, next }
+        Lane { shard, polled, counted, passed: 0, head: None, is_awaited, has_ended: false, next }
     }
 }
 

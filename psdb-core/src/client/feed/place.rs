@@ -196,7 +196,7 @@ impl Cut {
         let Cut::Token(token) = self else { return Ok(()) };
         token.check_name(source.database.name())?;
         if source.end_of(states).feed != token.feed || states.len() != token.stamps.len() {
-            return Err(Error::feed_replaced());
+            return Err(source.other_feed(token));
         }
 
         // Each shard checks that it has exactly this record.

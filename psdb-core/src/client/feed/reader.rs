@@ -71,6 +71,8 @@ struct Progress {
     skipped: SkippedDocuments,
     counted: Vec<Counted>,
     reserved: Option<Reservation>,
+    /// Where the token is, if that is a later layout.
+    layout: Option<Box<(Source, Vec<ShardId>)>>,
 }
 
 type Step = Result<Progress>;
@@ -128,11 +130,13 @@ impl Feed {
             // When memory is short, the pages of all shards may never be there at once.
             let merge = Merge::new(source, &shards, (token, &counted), !has_lost_pages);
             stream::unfold(Box::new(merge), |mut merge| async move {
+                let known = merge.database();
                 let step = merge.next().await.map(|batch| Progress {
                     batch,
                     skipped: std::mem::take(&mut merge.skipped),
                     counted: merge.counted(),
                     reserved: merge.reserved.take(),
+                    layout: merge.layout_after(known).map(Box::new),
                 });
                 Some((step, merge))
             })
@@ -152,7 +156,10 @@ impl Stream for Feed {
             Phase::Ended { .. } => (None, false),
         };
         let Some(step) = step else { return Poll::Ready(None) };
-        let batch = step.map(|Progress { batch, skipped, counted, reserved }| {
+        let batch = step.map(|Progress { batch, skipped, counted, reserved, layout }| {
+            if let Some(layout) = layout {
+                (self.source, self.shards) = *layout;
+            }
             self.skipped.add(skipped);
             (self.counted, self.reserved) = (counted, reserved);
             batch
@@ -197,7 +204,7 @@ impl SnapshotScan {
                     let events = documents.into_iter().map(event).collect();
                     (FeedBatch { events, token: None }, SkippedDocuments::default())
                 };
-                Progress { batch, skipped, counted: Vec::new(), reserved: None }
+                Progress { batch, skipped, counted: Vec::new(), reserved: None, layout: None }
             });
             Some((step, (cursor, token, reserved)))
         };

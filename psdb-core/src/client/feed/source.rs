@@ -9,13 +9,15 @@ use futures_util::future::{BoxFuture, try_join_all};
 use super::token::Token;
 use super::{ChangeId, Event, EventKind};
 use crate::client::database::shard_of;
+use crate::client::route::map_cache::Route;
 use crate::client::route::reader_memory::Reservation;
 use crate::client::{Database, Document, FromDocument as _, Snapshot};
 use crate::protocol::{
-    Cause, Delta, FeedPage, FeedRecord, FeedRequest, FeedState, Stamp, Wanted, shard_calls,
+    Cause, Delta, FeedPage, FeedRecord, FeedRequest, FeedState, Stamp, Wanted, next_feed,
+    shard_calls,
 };
 use crate::query::{BoundPrograms, Meter, Purpose, Skipped};
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{
     DatabaseId, DocumentId, Error, Feature, GroupId, Outcome, Result, ShardId, Timestamp,
 };
@@ -25,6 +27,9 @@ const CLEARING_PAUSE: Duration = Duration::from_millis(50);
 
 /// How far a time may be ahead of all clocks. More is a mistake, such as a missing time zone.
 const MAX_AHEAD_MILLIS: u64 = 60_000;
+
+/// The end of a sentence that says why earlier changes cannot be used.
+const RESHARDING: &str = "the last resharding, at which history, undo and copies end";
 
 /// The state of a feed on its shards.
 pub(super) type States = SortedMap<ShardId, FeedState>;
@@ -131,6 +136,54 @@ impl Source {
         Source { database: database.clone(), id, feed, wanted: Wanted::All, is_live: false }
     }
 
+    /// The same reader on one layout of its database, with the shards in the order of a token.
+    fn on(&self, layout: &Route, feed: u64) -> (Source, Vec<ShardId>) {
+        let shards: SortedSet<ShardId> = layout.info.shards.iter().copied().collect();
+        (Source { id: layout.info.id, feed, ..self.clone() }, shards.into_iter().collect())
+    }
+
+    /// The same reader on the layout that has the feed of `token`. If none has it, that is the
+    /// present one, whose shards refuse the token.
+    pub(super) fn at_token(&self, route: &Arc<Route>, token: &Token) -> (Source, Vec<ShardId>) {
+        self.on(former_with(route, token.feed).unwrap_or(route), token.feed)
+    }
+
+    /// The same reader at the beginning of the feed that follows this one after a resharding.
+    pub(super) async fn after_resharding(&self) -> Result<(Source, Vec<ShardId>, Token)> {
+        let (router, name) = (self.database.router(), self.database.name());
+        let deadline = router.deadline(self.database.timeout());
+        let route = match router.known_route(name).filter(|route| route.info.id > self.id) {
+            Some(route) => route,
+            None => router.fetch_route(name, deadline).await.map_err(Error::not_applied)?,
+        };
+        let next = route.layouts().skip_while(|layout| layout.info.id != self.id).nth(1);
+        let next = next.ok_or_else(Error::feed_replaced)?;
+        let (source, shards) = self.on(next, next_feed(self.feed, next.info.id));
+        let token = Token::new(name, source.feed, vec![Stamp::default(); shards.len()]);
+        Ok((source, shards, token))
+    }
+
+    /// The route to its database, if this client knows of a resharding.
+    fn resharded_route(&self) -> Option<Arc<Route>> {
+        let route = self.database.router().known_route(self.database.name());
+        route.filter(|route| !route.former.is_empty())
+    }
+
+    /// The refusal of a token of another feed, for a history, an undo or a copy.
+    pub(super) fn other_feed(&self, token: &Token) -> Error {
+        match self.resharded_route().filter(|route| former_with(route, token.feed).is_some()) {
+            Some(_) => Error::FeedGap { reason: format!("the token is from before {RESHARDING}") },
+            None => Error::feed_replaced(),
+        }
+    }
+
+    /// What a refusal adds if the database may have been resharded after the place it is about.
+    fn resharding_note(&self, states: &States) -> String {
+        let is_whole = states.values().all(|state| state.floor == Stamp::default());
+        let note = self.resharded_route().filter(|_| is_whole);
+        note.map(|_| format!(". It begins with {RESHARDING}")).unwrap_or_default()
+    }
+
     /// The place after the last records of these states.
     pub(super) fn end_of(&self, states: &States) -> Token {
         Token::new(self.database.name(), self.feed, states.values().map(FeedState::last).collect())
@@ -194,8 +247,10 @@ impl Source {
     pub(super) async fn locate(&self, states: &States, time: Timestamp) -> Result<Vec<Stamp>> {
         if let Some(since) = states.values().map(|it| it.since).max().filter(|since| *since > time)
         {
-            let reason =
-                format!("it has all changes only from {since} on; use that time or a later one");
+            let note = self.resharding_note(states);
+            let reason = format!(
+                "it has all changes only from {since} on; use that time or a later one{note}"
+            );
             return Err(Error::FeedGap { reason });
         }
         let now = self.database.router().env().now();
@@ -314,6 +369,14 @@ impl Source {
     }
 }
 
+/// The former layout that has the feed with this id.
+fn former_with(route: &Route, feed: u64) -> Option<&Arc<Route>> {
+    let has_it = |layout: &&Arc<Route>| {
+        layout.info.indexes.iter().any(|it| it.feed().is_some_and(|own| own.id == feed))
+    };
+    route.former.iter().map(|former| &former.route).find(has_it)
+}
+
 /// The error for a caller that has no cursor, when a worker has lost the state of its consistent
 /// snapshot.
 pub(super) fn moment_lost(error: Error) -> Error {
@@ -339,7 +402,10 @@ impl Span {
     ) -> Result<Vec<Span>> {
         let ChangeId { shard, stamp } = change;
         let unknown = || Error::FeedGap {
-            reason: format!("the change {change} is not of this database, or is no longer kept"),
+            reason: format!(
+                "the change {change} is not of this database, or is no longer kept{}",
+                source.resharding_note(states)
+            ),
         };
         states.get(&shard).ok_or_else(unknown)?;
         let FeedRecord { time, cause, .. } = match source.piece(shard, stamp, 0).await {

@@ -15,7 +15,6 @@ use crate::client::route::reader_memory::Reservation;
 use crate::client::{Database, Snapshot};
 use crate::protocol::{ReadFilter, SNAPSHOT_PAGE_BYTES, Stamp, Wanted, shard_calls};
 use crate::query::{Arguments, Lambda, Purpose};
-use crate::sorted::SortedSet;
 use crate::types::{Error, Feature, GroupId, Result, ShardId, Timestamp};
 
 /// A feed about to be followed; await it.
@@ -222,8 +221,7 @@ impl Watch {
             let mut source = Source::new(database, route.info.id, token.feed);
             source.wanted = wanted.clone();
             source.is_live = self.is_live;
-            let shards: SortedSet<ShardId> = route.info.shards.iter().copied().collect();
-            let shards: Vec<ShardId> = shards.iter().copied().collect();
+            let (source, shards) = source.at_token(&route, token);
 
             // Each shard checks the token. They come first, because they tell if the route is old.
             let check = |(shard, stamp): (&ShardId, &Stamp)| {
@@ -233,7 +231,16 @@ impl Watch {
             };
             let checks: Vec<_> = shards.iter().zip(&token.stamps).map(check).collect();
             match Source::in_turn(database, try_join_all(checks)).await {
-                Err(off @ Error::FeedOff { .. }) => Err(source.named(off)),
+                // The token may be of a layout that this client does not know yet.
+                Err(refusal @ (Error::FeedGap { .. } | Error::FeedOff { .. })) => {
+                    let present = database.router().fetch_route(database.name(), deadline).await;
+                    let is_old = present.is_ok_and(|present| present.info.id != route.info.id);
+                    Err(if is_old { Error::resharded() } else { source.named(refusal) })
+                }
+                // A former layout was deleted with its database, which the present shards say, too.
+                Err(Error::DatabaseGone { .. }) => {
+                    Err(Error::DatabaseGone { database: route.info.id })
+                }
                 Err(error) => Err(error.not_applied()),
                 Ok(_) if shards.len() != token.stamps.len() => Err(Error::feed_replaced()),
                 Ok(_) => Ok(Feed::new(source, shards, token.clone(), None)),

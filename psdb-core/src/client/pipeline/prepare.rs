@@ -75,7 +75,7 @@ impl Request {
         let mut plan = Plan::new(spec, router.programs(), router.env())?;
         database.check_name()?;
         // The first map brings the level, however long a new connection takes.
-        router.shard_count(router.deadline(database.timeout())).await?;
+        router.require_map(router.deadline(database.timeout())).await?;
         plan.asks_for_fields = router.seems_to_have(Feature::NamedFields).await;
 
         let mut source = Reader { database: database.clone(), max_age: *max_age };

@@ -153,7 +153,7 @@ fn read_items(
         let deadline = router.deadline(find.database.timeout());
         let key = router.page_key(deadline).await?;
         let name = find.database.name().to_owned();
-        let database = router.route(&name, deadline).await?.info.id;
+        let database = router.route(&name, deadline).await?.first_id;
 
         // Begin after the last result of the page before.
         let QuerySpec { skip, limit, .. } = find.spec;
@@ -173,7 +173,7 @@ fn read_items(
         find.spec.limit = Some(wanted.saturating_add(1));
         let mut merge = find.merge(after, true).await?;
         let (items, more) = take_page(&mut merge, wanted).await?;
-        if router.route(&name, deadline).await?.info.id != database {
+        if router.route(&name, deadline).await?.first_id != database {
             // The database was deleted and created again since the token was checked.
             return Err(Error::DatabaseNotFound { name });
         }

@@ -145,9 +145,14 @@ impl RouterCore {
             let level = level.map_err(Error::not_applied)?;
 
             let mut levels = self.levels.0.lock();
-            let known = levels.entry(group).or_insert(level);
-            *known = level.max(*known);
-            Ok(*known)
+            let mut raise = |group| {
+                let known = levels.entry(group).or_insert(level);
+                *known = level.max(*known);
+                *known
+            };
+            // A shard gets a level after the masters.
+            raise(GroupId::METADATA);
+            Ok(raise(group))
         })
     }
 }

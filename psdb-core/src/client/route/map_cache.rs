@@ -6,14 +6,18 @@
 //! Invariant: a map is never replaced by one of an earlier epoch.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::DatabaseInfo;
+use crate::protocol::{DatabaseInfo, FormerLayout};
 use crate::shard::{Lifetime, Rule, UniqueKey};
 use crate::sharding::{HashRing, Placement, ShardMap, document_ring};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Address, DatabaseId, DocumentId, ShardId};
+
+/// For how long after a resharding all writes with an idempotency key ask the former shards.
+const RECENT: Duration = Duration::from_hours(1);
 
 /// A database, and the ring that maps its documents to shards.
 pub(crate) struct Route {
@@ -25,11 +29,27 @@ pub(crate) struct Route {
     pub(crate) lifetime: Option<Lifetime>,
     /// When the masters sent it.
     pub(crate) fetched_at: Instant,
+    /// The routes that it had before reshardings, from the oldest on.
+    pub(crate) former: Arc<[FormerRoute]>,
+    /// The id that it had at first.
+    pub(crate) first_id: DatabaseId,
+}
+
+/// The route to the shards that a database has left.
+pub(crate) struct FormerRoute {
+    pub(crate) route: Arc<Route>,
+    /// Until when the first attempt of a write may find that a retry has overtaken it there.
+    pub(crate) is_recent_until: Instant,
 }
 
 impl Route {
     /// Makes a route. It shares the ring of the `known` route if the rings are equal.
-    fn new(info: DatabaseInfo, fetched_at: Instant, known: Option<&Arc<Route>>) -> Route {
+    fn new(
+        info: DatabaseInfo,
+        (former, first_id): (Arc<[FormerRoute]>, DatabaseId),
+        fetched_at: Instant,
+        known: Option<&Arc<Route>>,
+    ) -> Route {
         let is_same =
             |known: &&Arc<Route>| known.info.ring == info.ring && known.info.shards == info.shards;
         let ring = match known.filter(is_same) {
@@ -43,7 +63,19 @@ impl Route {
             info,
             ring,
             fetched_at,
+            former,
+            first_id,
         }
+    }
+
+    /// Its routes from the oldest on. The last one is this.
+    pub(crate) fn layouts(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Route>> {
+        self.former.iter().map(|former| &former.route).chain([self])
+    }
+
+    /// Whether the database has this id, or had it before a resharding.
+    pub(crate) fn has_had_id(&self, id: DatabaseId) -> bool {
+        self.info.id == id || self.former.iter().any(|former| former.route.info.id == id)
     }
 
     /// The shard of a document; `None` for a database without shards, which masters never create.
@@ -105,12 +137,46 @@ impl MapCache {
         self.routes.lock().get(name).cloned()
     }
 
-    pub(crate) fn put_route(&self, info: DatabaseInfo, fetched_at: Instant) -> Arc<Route> {
-        let name = info.name.clone();
-        let known = self.route(&name);
-        // Making a ring takes a while, so do it before the lock is taken.
-        let route = Arc::new(Route::new(info, fetched_at, known.as_ref()));
-        self.routes.lock().insert(name, route.clone());
+    pub(super) fn has_former_layouts(&self, id: DatabaseId) -> bool {
+        self.routes.lock().values().any(|route| route.first_id != id && route.has_had_id(id))
+    }
+
+    pub(crate) fn put_route(
+        &self,
+        info: DatabaseInfo,
+        former: Vec<FormerLayout>,
+        fetched_at: Instant,
+    ) -> Arc<Route> {
+        let first_id = former.first().map_or(info.id, |first| first.info.id);
+        let route_of = |FormerLayout { info, age }| FormerRoute {
+            route: Arc::new(Route::new(info, (Arc::default(), first_id), fetched_at, None)),
+            is_recent_until: fetched_at + RECENT.saturating_sub(age),
+        };
+        let known = self.route(&info.name);
+        let past = (former.into_iter().map(route_of).collect(), first_id);
+        self.put(Route::new(info, past, fetched_at, known.as_ref()))
+    }
+
+    /// Replaces the settings in a known route. If the database has another id now, its former
+    /// layouts are not known, and the route is forgotten.
+    pub(crate) fn update_route(
+        &self,
+        info: DatabaseInfo,
+        fetched_at: Instant,
+    ) -> Option<Arc<Route>> {
+        let known = self.route(&info.name)?;
+        if known.info.id != info.id {
+            self.forget(&info.name, Some(known.info.id));
+            return None;
+        }
+        let past = (known.former.clone(), known.first_id);
+        Some(self.put(Route::new(info, past, fetched_at, Some(&known))))
+    }
+
+    /// Making a ring takes a while, so that is done before the lock is taken.
+    fn put(&self, route: Route) -> Arc<Route> {
+        let route = Arc::new(route);
+        self.routes.lock().insert(route.info.name.clone(), route.clone());
         route
     }
 

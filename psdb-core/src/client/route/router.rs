@@ -40,13 +40,16 @@ use crate::env::{Env, Instant};
 use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::previous::requests::Nested;
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Envelope, Framed, MasterRequest, MasterResponse, Reply,
-    RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
+    DatabaseInfo, DatabaseState, Envelope, FormerLayout, Framed, MasterRequest, MasterResponse,
+    Reply, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
-use crate::types::{Address, Error, Feature, GroupId, Outcome, RequestId, Result, ShardId};
+use crate::types::{
+    Address, Case, DatabaseId, Error, Feature, GroupId, Outcome, PlantedBug, RequestId, Result,
+    ShardId, is_planted,
+};
 
 /// How old a copy of a database's settings may be when a query uses it.
 pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
@@ -78,6 +81,8 @@ pub(crate) struct RouterCore {
     pub(super) majority_pause: MajorityPause,
     pub(super) session: Session,
     pub(super) levels: Levels,
+    /// How many shards the cluster had at first.
+    first_shards: std::sync::OnceLock<u32>,
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
     programs: Programs,
     pub(crate) combiners: Combiners,
@@ -177,6 +182,7 @@ impl RouterCore {
             majority_pause: MajorityPause::default(),
             session,
             levels: Levels::default(),
+            first_shards: std::sync::OnceLock::new(),
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
             read_locks: EndingReadLocks::default(),
@@ -422,19 +428,19 @@ impl RouterCore {
         }
     }
 
+    /// The route to a database, as the masters have it now.
     #[inline(never)]
-    fn fetch_route<'a>(
+    pub(crate) fn fetch_route<'a>(
         &'a self,
         name: &'a str,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Arc<Route>>> {
         Box::pin(async move {
             loop {
-                let request = calls::GetDatabase { name: name.to_owned() };
-                let info = self.ask_masters(request, deadline).await?;
+                let (info, former) = self.fetch_layouts(name, deadline).await?;
                 if info.state != DatabaseState::Creating {
                     self.require_base(deadline).await?;
-                    return Ok(self.cache.put_route(info, self.env.instant()));
+                    return Ok(self.cache.put_route(info, former, self.env.instant()));
                 }
                 if self.time_left(deadline) <= CREATING_CHECK_INTERVAL {
                     return Err(Error::Unavailable {
@@ -446,6 +452,24 @@ impl RouterCore {
                 self.env.sleep(CREATING_CHECK_INTERVAL).await;
             }
         })
+    }
+
+    /// A database with its former layouts.
+    async fn fetch_layouts(
+        &self,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<(DatabaseInfo, Vec<FormerLayout>)> {
+        let (group, name) = (GroupId::METADATA, name.to_owned());
+        if !self.is_known_to_have(group, Feature::Resharding) {
+            // The level is asked for afterwards, so that no resharding can come in between.
+            let info =
+                self.ask_masters(calls::GetDatabase { name: name.clone() }, deadline).await?;
+            if !self.supports(group, Feature::Resharding, deadline).await? {
+                return Ok((info, Vec::new()));
+            }
+        }
+        self.ask_masters(calls::GetLayouts { name }, deadline).await
     }
 
     /// The route to a database for a query: its settings are at most [`MAX_ROUTE_AGE`] old, if the
@@ -464,12 +488,13 @@ impl RouterCore {
         Box::pin(async move {
             let request = calls::GetDatabase { name: name.to_owned() };
             let asking = self.ask_masters(request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
-            Ok(match asking.await {
-                Ok(info) => self.cache.put_route(info, self.env.instant()),
-                // The shards answer without masters too, and they refuse requests to a deleted
-                // database. So the old copy is good for another while.
-                _ => self.cache.put_route(route.info.clone(), self.env.instant()),
-            })
+            // The shards answer without masters too, and they refuse requests to a deleted
+            // database. So the old copy is good for another while.
+            let info = asking.await.unwrap_or_else(|_| route.info.clone());
+            match self.cache.update_route(info, self.env.instant()) {
+                Some(route) => Ok(route),
+                None => self.fetch_route(name, deadline).await,
+            }
         })
     }
 
@@ -478,14 +503,24 @@ impl RouterCore {
         self.cache.route(name)
     }
 
+    /// Whether the database with this id is known to have former layouts.
+    pub(crate) fn was_resharded(&self, id: DatabaseId) -> bool {
+        self.cache.has_former_layouts(id)
+    }
+
     /// Whether a database is known to have a unique index.
     pub(crate) fn has_unique_index(&self, name: &str) -> bool {
         self.cache.route(name).is_some_and(|route| !route.unique.is_empty())
     }
 
-    /// Remembers a database that was just created.
+    /// Remembers a database that was just changed.
     pub(crate) fn learn(&self, info: DatabaseInfo) {
-        self.cache.put_route(info, self.env.instant());
+        self.cache.update_route(info, self.env.instant());
+    }
+
+    /// Remembers a database that was just created.
+    pub(crate) fn learn_new(&self, info: DatabaseInfo) {
+        self.cache.put_route(info, Vec::new(), self.env.instant());
     }
 
     /// Forgets a database that was just deleted.
@@ -507,16 +542,41 @@ impl RouterCore {
             // A new map may follow an upgrade. Until the level is known, all nodes can read what
             // this client sends.
             let _unknown = self.supports(GroupId::METADATA, Feature::Envelopes, deadline).await;
+            // A transaction with a key should not need the masters later. Embedded, it never does.
+            if self.finishes().is_none() {
+                let _asked_later = self.learn_first_shards(deadline).await;
+            }
             Ok(())
         })
     }
 
-    /// How many shards the cluster has.
-    pub(crate) async fn shard_count(&self, deadline: Instant) -> Result<u32> {
-        if self.cache.is_without_map() {
-            self.fetch_map(deadline).await?;
+    /// Fetches the shard map, unless there is one.
+    pub(crate) async fn require_map(&self, deadline: Instant) -> Result<()> {
+        if self.cache.is_without_map() { self.fetch_map(deadline).await } else { Ok(()) }
+    }
+
+    /// How many shards the cluster had at first; 0 while it has none.
+    pub(crate) async fn first_shards(&self, deadline: Instant) -> Result<u32> {
+        self.require_map(deadline).await?;
+        if is_planted(PlantedBug::KeyHomeChanges) {
+            return Ok(self.cache.shard_count());
         }
-        Ok(self.cache.shard_count())
+        self.learn_first_shards(deadline).await?;
+        Ok(self.first_shards.get().copied().unwrap_or(0))
+    }
+
+    async fn learn_first_shards(&self, deadline: Instant) -> Result<()> {
+        let mut count = self.cache.shard_count();
+        if count == 0 || self.first_shards.get().is_some() {
+            return Ok(());
+        }
+        if self.supports(GroupId::METADATA, Feature::Resharding, deadline).await? {
+            let request = MasterRequest::from(calls::GetFirstShards {}).to_frame();
+            let answer = self.call_masters(request, deadline, &mut Attempts::default()).await?;
+            count = calls::GetFirstShards::response(answer)?;
+        }
+        self.first_shards.get_or_init(|| count);
+        Ok(())
     }
 
     /// See [`Transport::finishes`].
@@ -723,8 +783,8 @@ impl RouterCore {
         })
     }
 
-    /// Runs `work` with the route to a database. Runs it again if the database was deleted and
-    /// another one has its name now.
+    /// Runs `work` with the route to a database. Runs it again if the database was resharded, or if
+    /// it was deleted and another one has its name now.
     pub(crate) async fn with_route<T, F>(
         &self,
         name: &str,
@@ -738,20 +798,47 @@ impl RouterCore {
             let route = self.route(name, deadline).await?;
             let id = route.info.id;
             match work(route).await {
-                // The shard has no open database with this id, so nothing was applied.
-                Err(Error::DatabaseGone { database }) if database == id => {
-                    self.cache.forget(name, Some(id));
-                    let again = self.route(name, deadline).await?;
-                    if again.info.id == id {
-                        // The masters still list the database and the shard has closed it: it is
-                        // being deleted.
-                        return Err(Error::DatabaseNotFound { name: name.to_owned() });
-                    }
+                Err(error) if outdates(&error, id) => {
+                    self.replace_route((name, id), error, deadline).await?;
                 }
-                result => return result,
+                result => return result.inspect_err(|error| self.note_failure((name, id), error)),
             }
         }
     }
+
+    /// Forgets a route after a fence has outlasted a call. The old shards stay fenced while one of
+    /// the new ones is down, and the others can serve meanwhile.
+    pub(crate) fn note_failure(&self, (name, id): (&str, DatabaseId), error: &Error) {
+        if error.case() == Some(Case::Fenced) {
+            self.cache.forget(name, Some(id));
+        }
+    }
+
+    /// Fetches a route again after an error that [`outdates`] it. Fails if it is still the same.
+    #[inline(never)]
+    pub(crate) fn replace_route<'a>(
+        &'a self,
+        (name, id): (&'a str, DatabaseId),
+        error: Error,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.cache.forget(name, Some(id));
+            match self.route(name, deadline).await?.info.id == id {
+                false => Ok(()),
+                true if error.is_resharded() => Err(error),
+                // The masters still list the database and the shard has closed it: it is being
+                // deleted.
+                true => Err(Error::DatabaseNotFound { name: name.to_owned() }),
+            }
+        })
+    }
+}
+
+/// Whether a shard has refused a request because it does not serve the database `id` any more. The
+/// request was not applied then.
+pub(crate) fn outdates(error: &Error, id: DatabaseId) -> bool {
+    matches!(error, Error::DatabaseGone { database } if *database == id) || error.is_resharded()
 }
 
 /// The attempts of a write before this client sends it: the caller may have sent it before.

@@ -113,7 +113,7 @@ impl Transaction {
         self.router().forget(database.name());
         let fresh = self.router().route(database.name(), self.next_deadline()).await?;
         if fresh.info.id != route.info.id {
-            return Err(self.fail(Error::conflict("one of its databases was deleted")));
+            return Err(self.fail(Error::conflict("one of its databases was deleted or resharded")));
         }
         self.0.state.lock().routes.insert(database.name().to_owned(), fresh.clone());
         Ok(fresh)

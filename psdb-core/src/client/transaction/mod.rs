@@ -411,6 +411,7 @@ impl Transaction {
                         "one of its databases was deleted"
                     }
                     Error::DatabaseGone { .. } => REDEFINED,
+                    error if error.is_resharded() => "one of its databases was resharded",
                     error if error.is_unclaimed() => REDEFINED,
                     _ => return None,
                 };

@@ -42,7 +42,7 @@ impl Name {
         if router.finishes().is_some() {
             return Ok(ShardId(0));
         }
-        let shards = router.shard_count(deadline).await.map_err(Error::not_applied)?;
+        let shards = router.first_shards(deadline).await.map_err(Error::not_applied)?;
         Ok(ShardId((self.key.hash() % u64::from(shards.max(1))) as u32))
     }
 

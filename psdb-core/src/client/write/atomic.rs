@@ -116,7 +116,7 @@ impl Database {
         F: Future<Output = Result<T>>,
     {
         let home = shard_of(route, &key.stand_in(0))?;
-        let receipt = self.receipt_of((route.info.id, home), (call, key, number)).await?;
+        let receipt = self.receipt_of((route, home), (call, key, number)).await?;
         if let Some(number) = number.filter(|_| receipt.database.is_some())
             && let Some(first) = self.old_receipt(call, number, receipt.name).await?
         {
@@ -148,13 +148,14 @@ impl Database {
         }
     }
 
-    /// Chooses the receipt of a write to `database`, which has the shard `home`.
+    /// Chooses the receipt of a write to the database of `route`, which has the shard `home`.
     #[inline(never)]
     fn receipt_of(
         &self,
-        (database, home): (DatabaseId, ShardId),
+        (route, home): (&Route, ShardId),
         (call, key, number): (WriteCall, NamedRequest, Option<[u64; 2]>),
     ) -> BoxFuture<'_, Result<ReceiptPlan>> {
+        let (database, first_id) = (route.info.id, route.first_id);
         Box::pin(async move {
             let (group, feature) = (GroupId::of_shard(home), Feature::DatabaseReceipts);
             let has_ids = self.router().supports(group, feature, call.deadline).await;
@@ -165,7 +166,7 @@ impl Database {
                     ReceiptPlan { name, content, database: Some(database) }
                 }
                 (true, None) => {
-                    let content = Some(digest::hash(&frame::encode(&(content, database))));
+                    let content = Some(digest::hash(&frame::encode(&(content, first_id))));
                     ReceiptPlan { name: key, content, database: None }
                 }
                 // A node of release 0.1.2 may get the retry.
@@ -220,6 +221,7 @@ impl Database {
             let Some(note) = note.map_err(Error::unsettled)? else { return Ok(None) };
             match router.ask_shard(home, shard_calls::Stats { database }, deadline).await {
                 Ok(_is_open) => Ok(Some(note)),
+                Err(left) if left.is_resharded() => Ok(Some(note)),
                 Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
                 Err(error) => Err(error.unsettled()),
             }

@@ -64,7 +64,9 @@ impl RouterCore {
                 WriteAnswer::Old(receipt) => receipt,
             };
 
-            if write.is_repeated {
+            // A former shard may have forgotten the first attempt, too.
+            let is_retry = call.idempotency_key.is_some_and(|key| key.is_retry());
+            if write.is_repeated || write.may_repeat && is_retry && self.was_resharded(place.1) {
                 Box::pin(self.judge_existing(place, &copy, &mut receipt.results, call.deadline))
                     .await;
             }

@@ -30,7 +30,9 @@ use crate::codec::digest::Hasher;
 use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt, shard_calls};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id};
+use crate::types::{
+    DatabaseId, DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id,
+};
 
 /// The most documents that one transaction inserts for a call that has not asked for one.
 pub(super) const CLAIMED_DOCUMENTS: usize = 1_000;
@@ -89,6 +91,49 @@ pub(super) type Placed = (usize, DocumentId);
 /// The positions of the documents that have the id of an earlier one.
 type Repeats = BTreeSet<usize>;
 
+/// How far a call is. It goes on with the next layout if its database is resharded meanwhile.
+struct Insertion {
+    /// The first id of the database that the results are from.
+    first_id: Option<DatabaseId>,
+    results: Vec<Option<Result<Inserted>>>,
+    /// The documents that a former layout has left to a transaction.
+    unclaimed: Vec<Placed>,
+    repeats: Repeats,
+}
+
+impl Insertion {
+    fn of(documents: usize) -> Insertion {
+        let (results, repeats) = (vec![None; documents], Repeats::new());
+        Insertion { first_id: None, results, unclaimed: Vec::new(), repeats }
+    }
+
+    /// The results of the call. If it has failed after a former layout has stored some documents,
+    /// only the others get the error.
+    fn conclude(&mut self, stored: Result<()>) -> Result<Vec<Result<Inserted>>> {
+        let may_be_stored = |result: &Result<Inserted>| {
+            result.as_ref().err().is_none_or(|error| error.outcome() == Outcome::Unknown)
+        };
+        let failure = match stored {
+            Err(error)
+                if error.is_not_found() || !self.results.iter().flatten().any(may_be_stored) =>
+            {
+                return Err(error);
+            }
+            stored => stored.err(),
+        };
+        if let Some(Some(Err(missing @ Error::DatabaseNotFound { .. }))) = self.results.first() {
+            return Err(missing.clone());
+        }
+
+        for (position, _) in &self.unclaimed {
+            self.results[*position] = None;
+        }
+        let missing =
+            || Err(failure.clone().unwrap_or_else(|| Error::unexpected_response("a shard")));
+        Ok(self.results.drain(..).map(|result| result.unwrap_or_else(missing)).collect())
+    }
+}
+
 impl Database {
     /// The id that a document without one would get now. Each is greater than the one before.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
@@ -143,9 +188,12 @@ impl Database {
 
             let documents = &documents;
             let call = self.begin_call(&|content| hash_documents(documents, content));
-            let store =
-                |route: Arc<Route>| async move { self.store_routed(&route, documents, call).await };
-            self.write_routed(call, store).await
+            let insertion = &tokio::sync::Mutex::new(Insertion::of(documents.len()));
+            let store = |route: Arc<Route>| async move {
+                self.store_routed(&route, documents, call, &mut *insertion.lock().await).await
+            };
+            let stored = self.write_routed(call, store).await;
+            insertion.lock().await.conclude(stored)
         })
     }
 
@@ -226,41 +274,54 @@ impl Database {
         }
     }
 
+    /// Stores the documents that no earlier layout has answered.
     async fn store_routed(
         &self,
         route: &Arc<Route>,
         documents: &[NewDocument],
         call: WriteCall,
-    ) -> Result<Vec<Result<Inserted>>> {
+        Insertion { first_id, results, unclaimed, repeats }: &mut Insertion,
+    ) -> Result<()> {
+        if first_id.replace(route.first_id).is_some_and(|id| id != route.first_id) {
+            // Another database has the name now.
+            results.fill(None);
+            unclaimed.clear();
+            repeats.clear();
+        }
         let place = |(position, document): (usize, &NewDocument)| {
             (position, document.id.clone().unwrap_or_else(|| self.new_id(route, position)))
         };
-        let mut unclaimed: Vec<Placed> = documents.iter().enumerate().map(place).collect();
-        let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
-        if route.unique.is_empty() || call.idempotency_key.is_some() {
-            unclaimed =
-                self.store_by_shard(route, (documents, unclaimed), call, &mut results).await?;
+        let open =
+            documents.iter().enumerate().filter(|(position, _)| results[*position].is_none());
+        let mut placed: Vec<Placed> = open.map(place).collect();
+        let is_continued = placed.len() < documents.len();
+
+        if route.unique.is_empty() || call.idempotency_key.is_some() || is_continued {
+            placed =
+                self.store_by_shard(route, (documents, repeats), placed, call, results).await?;
+            unclaimed.append(&mut placed);
+            if results.iter().any(Option::is_none) {
+                return Err(Error::resharded());
+            }
+            unclaimed.sort_unstable_by_key(|(position, _)| *position);
+            placed = std::mem::take(unclaimed);
         } else if documents.len() >= CLAIMED_DOCUMENTS {
             self.check_alone("writing")?;
-            let all = (documents, &unclaimed[..]);
-            unclaimed = Box::pin(self.store_optimistically(route, all, &mut results)).await;
+            let all = (documents, &placed[..]);
+            placed = Box::pin(self.store_optimistically(route, all, results)).await;
         }
-        if !unclaimed.is_empty() {
-            Box::pin(self.store_with_claims(documents, &unclaimed, call, &mut results)).await;
+        if !placed.is_empty() {
+            Box::pin(self.store_with_claims(documents, &placed, call, results)).await;
         }
-
-        if let Some(Some(Err(missing @ Error::DatabaseNotFound { .. }))) = results.first() {
-            return Err(missing.clone());
-        }
-        let missing = || Err(Error::unexpected_response("a shard"));
-        Ok(results.into_iter().map(|result| result.unwrap_or_else(missing)).collect())
+        Ok(())
     }
 
-    /// Sends documents to their shards. Returns those that need a transaction, in order.
+    /// Sends documents to their shards. Returns those that need a transaction.
     async fn store_by_shard(
         &self,
         route: &Route,
-        (documents, placed): (&[NewDocument], Vec<Placed>),
+        (documents, repeats): (&[NewDocument], &mut Repeats),
+        placed: Vec<Placed>,
         call: WriteCall,
         results: &mut [Option<Result<Inserted>>],
     ) -> Result<Vec<Placed>> {
@@ -269,12 +330,11 @@ impl Database {
             by_shard.entry(shard_of(route, &id)?).or_default().push((position, id));
         }
 
-        let mut repeats = Repeats::new();
         for placed in by_shard.values().filter(|placed| !placed.is_sorted_by(|a, b| a.1 < b.1)) {
             let mut ids = BTreeSet::new();
             repeats.extend(placed.iter().filter(|(_, id)| !ids.insert(id)).map(|it| it.0));
         }
-        let all = (documents, &repeats);
+        let all = (documents, &*repeats);
 
         // One task for each shard, which writes its batches in their order.
         let start = |(shard, placed): (ShardId, Vec<Placed>)| {
@@ -296,17 +356,25 @@ impl Database {
         let tasks: Vec<_> = by_shard.into_iter().map(start).collect();
 
         // Put the results into the order of the documents.
-        let mut unclaimed = Vec::new();
+        let (mut unclaimed, mut failure) = (Vec::new(), None);
         for (shard, task) in tasks {
             let answers = task.await.map_err(|stopped| Error::Internal {
                 reason: format!("a write to shard {shard} was stopped: {stopped}"),
                 outcome: Outcome::Unknown,
             })?;
             for (placed, answer) in answers {
+                failure =
+                    failure.or(answer.as_ref().err().filter(|it| !it.is_resharded()).cloned());
                 unclaimed.extend(place_results(all, (route, shard), placed, answer, results)?);
             }
         }
-        unclaimed.sort_unstable_by_key(|(position, _)| *position);
+
+        // All attempts of a key must take the same documents to the next layout. After a failure it
+        // is not known which these are.
+        if let Some(failure) = failure.filter(|_| call.idempotency_key.is_some()) {
+            let open = results.iter_mut().filter(|result| result.is_none());
+            open.for_each(|result| *result = Some(Err(failure.clone())));
+        }
         Ok(unclaimed)
     }
 
@@ -412,6 +480,8 @@ fn place_results(
         Ok(_) => return Err(shard_calls::unexpected(shard)),
         // The database was deleted, and nothing of this write was applied.
         Err(gone @ Error::DatabaseGone { .. }) => return Err(gone),
+        // These documents have no result yet.
+        Err(left) if left.is_resharded() => return Ok(Vec::new()),
         Err(error) => {
             for (position, _) in placed {
                 results[position] = Some(Err(error.clone()));

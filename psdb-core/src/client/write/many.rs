@@ -284,7 +284,9 @@ async fn on_every_shard(
     }
 
     // An error with an unknown outcome comes first: documents may have changed there.
+    // And the call begins again after a resharding only if that is its only failure.
     let gravest = failures.iter().position(|error| error.outcome() == Outcome::Unknown);
+    let gravest = gravest.or_else(|| failures.iter().position(|error| !error.is_resharded()));
     match failures.into_iter().nth(gravest.unwrap_or(0)) {
         None => Ok(sum),
         Some(error) if sum.changed == 0 => Err(error),

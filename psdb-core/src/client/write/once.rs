@@ -55,6 +55,7 @@ pub(crate) enum LongChange<'a> {
 struct Completed {
     /// The hash of the [`LongChange`].
     content: u64,
+    /// The first id of its database.
     database: DatabaseId,
     /// Its encoded result.
     result: Bytes,
@@ -94,7 +95,8 @@ impl Database {
             let name = key.part_by_name(self.name(), NUMBER);
             let note = Name { key: name }.outcome(self.router(), false, call.deadline).await;
             let note = note.map_err(unsent)?;
-            let database = self.client().get_database(self.name()).await.map(|info| info.id);
+            let database = self.router().fetch_route(self.name(), call.deadline).await;
+            let database = database.map(|route| route.first_id);
 
             match note.as_deref().map(frame::decode::<Completed>) {
                 Some(Ok(first)) => return first.answer(content, (self.name(), database)).map(Some),

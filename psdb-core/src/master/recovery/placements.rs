@@ -24,7 +24,7 @@ type Derived = (BTreeMap<ShardId, Placement>, BTreeMap<DatabaseId, FoundDatabase
 
 /// Checks that the workers that have answered can have a majority of each shard.
 pub(super) fn check_enough_replicas(metadata: &Metadata, answers: &Answers) -> Result<(), String> {
-    for (shard, placement) in &metadata.map().shards {
+    for (shard, placement) in metadata.map().shards.range(..shard_end(metadata, answers)) {
         let found = answers.values().filter(|answer| answer.replicas.contains_key(shard)).count();
         if found <= placement.replicas.len() / 2 {
             return Err(too_few(*shard, found, placement.replicas.len()));
@@ -42,7 +42,7 @@ pub(super) fn derive(
     needs_all: bool,
 ) -> Result<Derived, String> {
     let (mut placements, mut databases) = Derived::default();
-    for shard in metadata.map().shards.keys() {
+    for shard in &(0..shard_end(metadata, answers).0).map(ShardId).collect::<Vec<_>>() {
         let reports = answers.values().filter_map(|answer| {
             let term = answer.heartbeat.shards.get(shard).map(|load| load.term);
             Some((term, answer.led.get(shard)?))
@@ -69,13 +69,21 @@ pub(super) fn derive(
     Ok((placements, databases))
 }
 
+/// The number behind the last shard. The survivor may have missed shards that were added, or logged
+/// some that no worker has heard of.
+fn shard_end(metadata: &Metadata, answers: &Answers) -> ShardId {
+    let reported = answers.values().flat_map(|answer| answer.replicas.keys());
+    let known = metadata.announced_shards().min(metadata.map().shards.len() as u32);
+    ShardId(reported.map(|shard| shard.0 + 1).fold(known, u32::max))
+}
+
 fn place(
     metadata: &Metadata,
     generation: Generation,
     answers: &Answers,
     (shard, led): (ShardId, &ShardSurvey),
 ) -> Result<Placement, String> {
-    let old = &metadata.map().shards[&shard];
+    let old = &metadata.map().shards.get(&shard).cloned().unwrap_or_default();
     let answering = answers.iter().map(|(node, it)| (*node, &it.heartbeat.address));
     let silent = metadata.workers().filter(|worker| !answers.contains_key(&worker.node));
     let workers: Vec<_> = answering.chain(silent.map(|it| (it.node, &it.address))).collect();

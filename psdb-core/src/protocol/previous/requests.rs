@@ -109,6 +109,14 @@ impl<R> Envelope<R> {
     }
 }
 
+impl Envelope<ShardRequest> {
+    /// Encodes it in the form that `received` has. A worker tells a client of 0.1.2 by that form.
+    pub fn to_frame_like(&self, received: &[u8]) -> Bytes {
+        let is_nested = frame::version_of(received) != Some(frame::ENVELOPE_VERSION);
+        if is_nested { self.to_nested_frame() } else { self.to_frame() }
+    }
+}
+
 /// Encodes the message `body` again for a node of release 0.1.2; `None` if it has that form.
 pub(crate) fn to_nested(body: &[u8], is_for_masters: bool) -> Option<Bytes> {
     if frame::version_of(body) != Some(frame::ENVELOPE_VERSION) {

@@ -68,6 +68,7 @@ impl Model {
             Command::Expire { .. } | Command::TrimFeeds { .. } | Command::LogWasLost { .. } => {
                 unreachable!("no database of the model has expiry or a feed")
             }
+            Command::Transit(_) => unreachable!("the tests of clusters reshard databases"),
             Command::Commit(_) => unreachable!("a write is applied as commits, so it tests them"),
         }
     }

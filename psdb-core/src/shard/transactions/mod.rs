@@ -227,6 +227,15 @@ impl Shard {
             return Ok(no("its number is in use"));
         }
 
+        // This no is final, so that no other message of the request gets a yes after the fence.
+        let read = seen.reads.iter().map(|it| it.database);
+        let mut databases = read.chain(writes.iter().map(|it| it.database));
+        match databases.try_for_each(|database| self.check_serves(database)) {
+            Ok(()) => {}
+            Err(left) if left.is_resharded() => return Ok(Response::Refused(left)),
+            Err(_) => return Ok(no("one of its databases is switching to other shards")),
+        }
+
         // Test the reads against what the leader could not see.
         if !is_tested(&seen, tested, at.index) && !is_planted(PlantedBug::TestedIndexIgnored) {
             return Ok(Response::PutOff(TransactionLock {

@@ -55,7 +55,7 @@ impl Round {
         };
         let (level, changes, full) = (replica.level(), waiting.len(), self.full.take());
         let new_planner = |state: &ShardView, database| {
-            let planner = Planner::new(state.database(database)?, (level, now), changes);
+            let planner = Planner::new(state.served(database)?, (level, now), changes);
             Ok(planner.refusing_growth(full.clone()))
         };
         let mut planners: Vec<(DatabaseId, Planner)> = Vec::new();
@@ -247,7 +247,7 @@ pub(super) fn add_large_document(
         _ => planned.new.as_ref(),
     });
     let large = of_plan.and_then(checked).or_else(|| {
-        let view = replica.whole_state().ok()?.database(database).ok()?;
+        let view = replica.whole_state().ok()?.served(database).ok()?;
         checked(&view.get(id).ok()??)
     });
     if let Some(large) = large {

@@ -92,7 +92,7 @@ impl Recovery {
         let (mut after, mut removed) = (None::<DocumentId>, 0);
         loop {
             let state = replica.whole_state().ok()?;
-            let unique = state.database(database).ok()?.unique();
+            let unique = state.served(database).ok()?.unique();
             let all = state.database(database.hidden()).ok()?;
             let most = crate::worker::many::documents_per_entry(replica, database.hidden(), BATCH);
             let read =

@@ -183,7 +183,7 @@ impl Transactions {
         let (applied, state) =
             self.intents.state_without_intents(shard, replica, &|| reads.clone(), timeout).await?;
         state.recent().watch(applied, false);
-        databases.iter().try_for_each(|database| state.database(*database).map(drop))?;
+        databases.iter().try_for_each(|database| state.served(*database).map(drop))?;
 
         let (limit, now) = (self.max_pinned, self.env.instant());
         let kept = ((applied, state), databases);

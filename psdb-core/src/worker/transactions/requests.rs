@@ -136,7 +136,7 @@ impl Core {
         if !is_unchanged || !state.1.is_settled(database, None) {
             return None;
         }
-        let view = state.1.database(database).ok()?;
+        let view = state.1.served(database).ok()?;
         let found = run_fast(&replica, || first_documents(&view, ids, FIRST_BYTES))?;
         Some((state.0, found.ok()?))
     }

@@ -160,7 +160,9 @@ impl Transactions {
         if part.others.len() >= map.shards.len().max(1)
             || part.others.iter().any(|(other, _)| !map.shards.contains_key(other))
         {
-            return Err(invalid());
+            // This worker may not have heard yet of the shards that were added.
+            let has_grown = replica.look(Shard::key_homes).1.is_some();
+            return Err(if has_grown { Error::conflict("a shard is new") } else { invalid() });
         }
         if part.commits().any(Commit::grows) {
             replica.check_room()?;

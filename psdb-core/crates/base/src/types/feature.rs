@@ -58,6 +58,10 @@ pub enum Feature {
     ReplicaLookups,
     /// Page files have version 2, with compressed pages and packed arrays of floats.
     Compression,
+    /// A database can change its shards, and a cluster can get more of them.
+    Resharding,
+    /// The masters remember the last backup.
+    LastBackup,
 }
 
 impl Feature {
@@ -85,7 +89,9 @@ impl Feature {
             | Feature::BoundedFeedPages
             | Feature::MissingDocuments
             | Feature::ReplicaLookups
-            | Feature::Compression => 5,
+            | Feature::Compression
+            | Feature::Resharding
+            | Feature::LastBackup => 5,
         }
     }
 
@@ -103,6 +109,7 @@ impl Feature {
             Feature::DatabaseReceipts => "a receipt that belongs to a database",
             Feature::ExpiryUnits => "an expiry in seconds",
             Feature::MissingDocuments => "an insertion that returns its document",
+            Feature::Resharding => "changing shards",
             _ => "this request",
         }
     }

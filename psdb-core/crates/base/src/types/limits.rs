@@ -31,6 +31,8 @@ impl Limits {
     pub const ID_BYTES: usize = 512;
     /// The longest database name, in bytes.
     pub const DATABASE_NAME_BYTES: usize = 64;
+    /// Up to how many shards a cluster can grow.
+    pub const SHARDS: u32 = 1_024;
     /// The largest number of indexes of a database.
     pub const INDEXES: usize = 64;
     /// The largest number of fields of an index.

@@ -126,11 +126,29 @@ pub enum PlantedBug {
     PlainSnapshot,
     /// A backup ignores its key.
     PlainBackup,
+    /// A resharding switches although a transaction is still prepared on a former shard.
+    FencePassesIntent,
+    /// A fenced shard answers reads.
+    FenceLetsReads,
+    /// A write with an idempotency key does not ask the former shards of its database.
+    RetrySkipsFormerShard,
+    /// The target of a resharding lets documents expire during the copy.
+    TargetExpires,
+    /// A copied claim names the former shard of its owner.
+    ClaimKeepsShard,
+    /// The shard that keeps the outcome of a transaction changes when shards are added.
+    KeyHomeChanges,
+    /// A reader goes to the next feed when the first former shard has ended.
+    ReaderLeavesEarly,
+    /// A resharding switches although it was aborted.
+    SwitchAfterAbort,
+    /// The target of a resharding applies a batch that a later one has overtaken.
+    OlderBatchApplied,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 58] = [
+    pub const ALL: [PlantedBug; 67] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -189,6 +207,15 @@ impl PlantedBug {
         PlantedBug::FeedPartAlone,
         PlantedBug::ExpiryNotInFeed,
         PlantedBug::ClearNotAwaited,
+        PlantedBug::FencePassesIntent,
+        PlantedBug::FenceLetsReads,
+        PlantedBug::RetrySkipsFormerShard,
+        PlantedBug::TargetExpires,
+        PlantedBug::ClaimKeepsShard,
+        PlantedBug::KeyHomeChanges,
+        PlantedBug::ReaderLeavesEarly,
+        PlantedBug::SwitchAfterAbort,
+        PlantedBug::OlderBatchApplied,
     ];
 
     /// The name with which it is chosen.
@@ -252,6 +279,15 @@ impl PlantedBug {
             PlantedBug::FeedPartAlone => "feed-part-alone",
             PlantedBug::ExpiryNotInFeed => "expiry-not-in-feed",
             PlantedBug::ClearNotAwaited => "clear-not-awaited",
+            PlantedBug::FencePassesIntent => "fence-passes-intent",
+            PlantedBug::FenceLetsReads => "fence-lets-reads",
+            PlantedBug::RetrySkipsFormerShard => "retry-skips-former-shard",
+            PlantedBug::TargetExpires => "target-expires",
+            PlantedBug::ClaimKeepsShard => "claim-keeps-shard",
+            PlantedBug::KeyHomeChanges => "key-home-changes",
+            PlantedBug::ReaderLeavesEarly => "reader-leaves-early",
+            PlantedBug::SwitchAfterAbort => "switch-after-abort",
+            PlantedBug::OlderBatchApplied => "older-batch-applied",
         }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! The variants of [`Error`] and their fields are released: programs match on them, and nodes of
 //! 0.1.2 exchange them as they are. So a [`Case`] that has no variant of its own is written into a
-//! text here, and read from it here. A new case gets a variant instead.
+//! text here, and read from it here. A new case gets a variant instead, unless
+//! clients of 0.1.2 have to show it.
 //!
 //! Invariants:
 //! 1. No other code looks into the text of an error. The tidy test checks that.
@@ -18,6 +19,8 @@ pub const CANCELLED: &str = "the query was cancelled";
 const NO_ROOM: &str = "the cursors on ";
 const TOO_LONG: &str = "it took more than ";
 const UNCLAIMED: &str = "writing a new value of a unique index";
+const RESHARDED: &str = "using the former shards of this database";
+const FENCED: &str = "it is switching to other shards";
 const OTHER_WRITE: &str =
     "this request id was used for another write; give each write an id of its own";
 /// How a node refuses a request that it does not know, and a frame that it does not know.
@@ -43,6 +46,10 @@ pub enum Case {
     KeyOfAnotherWrite,
     /// The node cannot decode the request.
     Unreadable,
+    /// The database has other shards and another id now. No attempt of the request was applied.
+    Resharded,
+    /// A shard holds the requests to a database up, while a resharding ends.
+    Fenced,
 }
 
 impl Error {
@@ -56,6 +63,8 @@ impl Error {
                 Case::TransactionTimeout
             }
             Error::NotReady { what, .. } if what == UNCLAIMED => Case::Unclaimed,
+            Error::NotReady { what, .. } if what == RESHARDED => Case::Resharded,
+            Error::Unavailable { reason, .. } if reason == FENCED => Case::Fenced,
             Error::InvalidRequest { reason } if reason == OTHER_WRITE => Case::KeyOfAnotherWrite,
             Error::InvalidRequest { reason }
                 if UNREADABLE.iter().any(|words| reason.starts_with(words)) =>
@@ -100,6 +109,27 @@ impl Error {
     #[doc(hidden)]
     pub fn is_unclaimed(&self) -> bool {
         self.case() == Some(Case::Unclaimed)
+    }
+
+    /// [`Case::Resharded`].
+    #[doc(hidden)]
+    pub fn resharded() -> Error {
+        let reason = "it was resharded; send the request again. A client of release 0.1.2 does not \
+                      follow: build its program with a later release";
+        Error::NotReady { what: RESHARDED.into(), reason: reason.into() }
+    }
+
+    /// Whether this is [`Case::Resharded`].
+    #[doc(hidden)]
+    pub fn is_resharded(&self) -> bool {
+        self.case() == Some(Case::Resharded)
+    }
+
+    /// [`Case::Fenced`].
+    #[doc(hidden)]
+    pub fn fenced() -> Error {
+        let (what, reason) = (THIS_DATABASE.into(), FENCED.into());
+        Error::Unavailable { what, reason, outcome: super::Outcome::NotApplied }
     }
 
     /// [`Case::KeyOfAnotherWrite`].
