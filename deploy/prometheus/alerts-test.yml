@@ -33,3 +33,20 @@ tests:
             exp_annotations:
               summary: "5% of the disk of w1 is free"
               action: "Remove other files, enlarge the disk, delete documents, or drain the worker."
+  - interval: 1m
+    input_series:
+      - series: 'psdb_last_backup_timestamp_seconds{node="m1"}'
+        values: "3600x1800"
+      - series: 'psdb_last_backup_timestamp_seconds{node="m2"}'
+        values: "0x1800"
+    alert_rule_test:
+      - eval_time: 27h30m
+        alertname: PsdbBackupOld
+        exp_alerts: []
+      - eval_time: 28h30m
+        alertname: PsdbBackupOld
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "No backup of the last 26 hours is complete"
+              action: "Read the log of the job that makes backups, or set one up."

@@ -97,3 +97,10 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           action: "Renew it. `psdb status` names the file."
+      - alert: PsdbBackupOld
+        expr: time() - max(psdb_last_backup_timestamp_seconds) > 26 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No backup of the last 26 hours is complete"
+          action: "Read the log of the job that makes backups, or set one up."

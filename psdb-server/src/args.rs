@@ -174,7 +174,7 @@ pub(crate) struct Values {
     /// The most disk space for all that the queries of this node spill; 64 GiB.
     #[arg(long, value_name = "BYTES", env = "PSDB_SPILL_DISK_BYTES")]
     pub(crate) spill_disk_bytes: Option<u64>,
-    /// How many shards a new cluster gets; this cannot change later (master, dev); 16.
+    /// How many shards a new cluster gets; 'shard grow' adds more later (master, dev); 16.
     #[arg(long, value_name = "N")]
     pub(crate) shards: Option<u32>,
     /// How many replicas each shard of a new cluster gets (master, dev); 3.

@@ -210,6 +210,10 @@ methods! {
             => "DELETE DB/rules/{name}";
         ListConstraints: ListConstraints = ListConstraintsRequest(on database)
             => "GET DB/constraints";
+        Reshard: Reshard = ReshardRequest(on database) [shards, dry_run] => "POST DB/resharding";
+        GetResharding: GetResharding = GetReshardingRequest(on database) => "GET DB/resharding";
+        AbortResharding: AbortResharding = AbortReshardingRequest(on database)
+            => "DELETE DB/resharding";
     }
     LockService {
         AcquireLock: AcquireLock = AcquireLockRequest(on name key request_id)
@@ -237,6 +241,7 @@ methods! {
             => "POST /v1/cluster/shards/{shard}/move";
         MoveLeader: MoveLeader = MoveLeaderRequest() [shard, to] => "POST /v1/cluster/move_leader";
         Compact: Compact = CompactRequest() => "POST /v1/cluster/compact";
+        GrowCluster: GrowCluster = GrowClusterRequest() [shards] => "POST /v1/cluster/grow";
     }
     AccessService {
         Login: Login = LoginRequest(on user) => "POST /v1/login";

@@ -192,21 +192,19 @@ fn note_transaction(request: &TransactionRequest, record: &mut AuditRecord) {
     }
 }
 
-/// Makes `user` the owner of a write. `body` is the encoded envelope.
+/// Makes `user` the owner of a write. Returns whether the message has to be encoded again.
 fn set_owner<R: Ownable>(
     envelope: &mut Envelope<R>,
-    body: &mut Bytes,
     rules: &AccessRules,
     user: Option<&str>,
-) where
-    Envelope<R>: Framed,
-{
+) -> bool {
     let claimed = envelope.options.owner;
-    if envelope.request.has_request_id() && (claimed.is_some() || user.is_some()) {
+    let has_owner = envelope.request.has_request_id() && (claimed.is_some() || user.is_some());
+    if has_owner {
         let user = user.map(|user| key_of_user(rules, user));
         envelope.options.owner = Some(RequestOwner { user, ..claimed.unwrap_or_default() });
-        *body = envelope.to_frame();
     }
+    has_owner
 }
 
 impl Access {
@@ -237,7 +235,9 @@ impl Access {
                 let Ok(mut envelope) = Envelope::<MasterRequest>::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
-                set_owner(&mut envelope, &mut message.body, &rules, user);
+                if set_owner(&mut envelope, &rules, user) {
+                    message.body = envelope.to_frame();
+                }
                 let request = envelope.request;
                 record.action = describe_message(&request);
                 if matches!(request, MasterRequest::Lock(LockRequest::Acquire { .. })) {
@@ -282,7 +282,9 @@ impl Access {
                 let Ok(mut envelope) = ShardEnvelope::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
-                set_owner(&mut envelope, &mut message.body, &rules, user);
+                if set_owner(&mut envelope, &rules, user) {
+                    message.body = envelope.to_frame_like(&message.body);
+                }
                 let request = &envelope.request;
                 let database = describe(request, &mut record);
                 feed = database.filter(|_| request.operation() == Some(Operation::Watch));

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use psdb::env::lock::{Mutex, rank};
-use psdb::protocol::{AccessChange, AccessRules, Need, Right, UserKey};
+use psdb::protocol::{AccessChange, AccessRules, LayoutName, Need, Right, UserKey};
 use psdb::{Client, DatabaseId, Error, Outcome, Timestamp};
 use tokio::sync::watch;
 
@@ -267,7 +267,10 @@ impl Access {
         let mut found = Box::pin(self.client.database_names()).await?;
         if found.iter().all(|(known, _)| *known != id) {
             let own = Box::pin(self.client.own_databases()).await?;
-            found.extend(own.into_iter().map(|info| (info.id, info.name)));
+            // The permissions for a database count for its former and its future shards.
+            let owner =
+                |name: &str| LayoutName::parse(name).map_or(name, LayoutName::owner).to_owned();
+            found.extend(own.into_iter().map(|info| (info.id, owner(&info.name))));
         }
         let mut names = self.names.lock();
         names.extend(found.into_iter().map(|(id, name)| (id, name.into())));

@@ -59,6 +59,9 @@ pub(super) fn describe_message(request: &MasterRequest) -> String {
         MasterRequest::AddMaster { name, address } => {
             with(&[("name", name), ("address", &address.as_str())])
         }
+        MasterRequest::GrowCluster { shards } | MasterRequest::Reshard { shards, .. } => {
+            with(&[("shards", shards)])
+        }
         MasterRequest::MoveShard { shard, from, to } => {
             with(&[("shard", &shard.0), ("from", from), ("to", to)])
         }

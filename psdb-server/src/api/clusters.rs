@@ -57,6 +57,7 @@ impl ClusterService for Api {
             warnings: status.warnings.iter().map(ToString::to_string).collect(),
             findings: problems.chain(warnings).collect(),
             disks: disks.collect(),
+            backup_age_millis: status.backup_age.map(|age| age.as_millis() as u64),
         }))
     }
 
@@ -162,6 +163,16 @@ impl ClusterService for Api {
             note: worker.note,
         });
         Ok(Response::new(v1::CompactResponse { workers: workers.collect() }))
+    }
+
+    async fn grow_cluster(
+        &self,
+        request: Request<v1::GrowClusterRequest>,
+    ) -> Answer<v1::GrowClusterResponse> {
+        let client = self.admit(&request).await?;
+        let grown = client.grow_cluster(request.get_ref().shards).await;
+        grown.map_err(super::databases::failed_in_shards)?;
+        Ok(Response::new(v1::GrowClusterResponse {}))
     }
 
     async fn move_shard(

@@ -73,6 +73,37 @@ impl DatabaseService for Api {
         Ok(Response::new(v1::ClearDatabaseResponse { deleted }))
     }
 
+    async fn reshard(&self, request: Request<v1::ReshardRequest>) -> Answer<v1::ReshardResponse> {
+        let client = self.admit(&request).await?;
+        let v1::ReshardRequest { database, shards, dry_run } = request.into_inner();
+        let database = client.database(&database);
+        let space_bytes = database.resharding_space().await.map_err(failed)?;
+        if !dry_run {
+            database.begin_resharding(shards).await.map_err(failed_in_shards)?;
+        }
+        Ok(Response::new(v1::ReshardResponse { space_bytes }))
+    }
+
+    async fn get_resharding(
+        &self,
+        request: Request<v1::GetReshardingRequest>,
+    ) -> Answer<v1::GetReshardingResponse> {
+        let client = self.admit(&request).await?;
+        let state = client.database(&request.get_ref().database).resharding().await;
+        let resharding = Some(resharding_of(state.map_err(failed)?));
+        Ok(Response::new(v1::GetReshardingResponse { resharding }))
+    }
+
+    async fn abort_resharding(
+        &self,
+        request: Request<v1::AbortReshardingRequest>,
+    ) -> Answer<v1::AbortReshardingResponse> {
+        let client = self.admit(&request).await?;
+        let state = client.database(&request.get_ref().database).abort_resharding().await;
+        let resharding = Some(resharding_of(state.map_err(failed)?));
+        Ok(Response::new(v1::AbortReshardingResponse { resharding }))
+    }
+
     async fn delete_database(
         &self,
         request: Request<v1::DeleteDatabaseRequest>,
@@ -227,5 +258,27 @@ impl DatabaseService for Api {
         let client = self.admit(&request).await?;
         let constraints = client.database(name).constraints().await.map_err(fields::failed)?;
         Ok(Response::new(database::from_constraints(&constraints)))
+    }
+}
+
+/// The status of a request whose only argument is a number of shards.
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+pub(super) fn failed_in_shards(error: psdb::Error) -> tonic::Status {
+    let is_invalid = matches!(error, psdb::Error::InvalidRequest { .. });
+    psdb::wire::status::from_error_in(&error, is_invalid.then_some("shards"))
+}
+
+fn resharding_of(state: psdb::client::Resharding) -> v1::Resharding {
+    use psdb::client::Resharding;
+    use v1::ReshardingState as State;
+    let of =
+        |state: State, shards| v1::Resharding { state: state.into(), shards, ..Default::default() };
+    match state {
+        Resharding::Idle { shards } => of(State::Idle, shards),
+        Resharding::Copying { shards, copied, documents } => {
+            v1::Resharding { copied, documents, ..of(State::Copying, shards) }
+        }
+        Resharding::Switching { shards } => of(State::Switching, shards),
+        Resharding::Aborted { reason } => v1::Resharding { reason, ..of(State::Aborted, 0) },
     }
 }

@@ -234,6 +234,13 @@ fn write_nodes(page: &mut Exposition, sample: &MetricsSample) {
         page.sample(name, &[("node", node)], *millis as f64 / 1_000.0);
     }
 
+    let name = "psdb_last_backup_timestamp_seconds";
+    let help = "When the newest complete backup began, as this master knows; 0 before the first.";
+    page.family(name, MetricKind::Gauge, help);
+    for (node, time) in &sample.last_backups {
+        page.sample(name, &[("node", node)], time.0 / 1_000);
+    }
+
     let name = "psdb_workers";
     page.family(
         name,

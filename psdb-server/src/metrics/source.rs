@@ -29,6 +29,8 @@ pub(super) struct MetricsSample {
     pub(super) unusable: Option<(String, usize)>,
     /// By how many milliseconds the clock of each node is ahead of most others.
     pub(super) clocks_ahead: BTreeMap<String, i64>,
+    /// When the newest backup began, as each master knows; 0 before the first.
+    pub(super) last_backups: BTreeMap<String, psdb::Timestamp>,
     pub(super) workers: BTreeMap<String, WorkerFigures>,
     pub(super) repairs: BTreeMap<String, RepairFigures>,
     /// How many transactions of gRPC clients are open, and their memory in bytes.
@@ -105,6 +107,16 @@ impl MetricsSource {
             MetricsSource::Cluster { cluster, .. } => cluster.ask_workers(WorkerFigures::of).await,
         };
 
+        let last_backup = |master: &psdb::Master| {
+            master.group().and_then(|group| group.state().last_backup()).unwrap_or_default()
+        };
+        let last_backups = match self {
+            MetricsSource::Node { name, handler, .. } => {
+                handler.master.iter().map(|master| (name.clone(), last_backup(master))).collect()
+            }
+            MetricsSource::Cluster { cluster, .. } => cluster.ask_masters(last_backup).await,
+        };
+
         let repairs = match self {
             MetricsSource::Node { name, handler, .. } => [(name.clone(), handler.repairs())].into(),
             MetricsSource::Cluster { cluster, .. } => cluster.repairs().await,
@@ -124,6 +136,7 @@ impl MetricsSource {
             nodes,
             unusable,
             clocks_ahead,
+            last_backups,
             workers,
             repairs,
             open_transactions: (0, 0),

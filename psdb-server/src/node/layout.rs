@@ -13,17 +13,23 @@ pub(super) async fn warn_if_ignored(node: Weak<NodeHandler>, given: [Option<u32>
     let actual = loop {
         let Some(node) = node.upgrade() else { return };
         let state = node.master.as_ref().and_then(|master| Some(master.group()?.state()));
-        if let Some(settings) = state.as_ref().and_then(|state| state.settings()) {
-            break [settings.shards, settings.replicas];
+        if let Some(state) = &state
+            && let Some(settings) = state.settings()
+        {
+            break [state.first_shards(), settings.replicas];
         }
         drop(node);
         tokio::time::sleep(INTERVAL).await;
     };
-    for ((name, given), actual) in ["shards", "replicas"].into_iter().zip(given).zip(actual) {
+    let advice = [
+        ("shards", "to add shards, use 'shard grow'"),
+        ("replicas", "to change that, restore a backup into a new cluster"),
+    ];
+    for (((name, advice), given), actual) in advice.into_iter().zip(given).zip(actual) {
         if let Some(given) = given.filter(|given| *given != actual) {
             tracing::warn!(
-                "--{name} {given} has no effect: this cluster began with --{name} {actual}, and \
-                 keeps that; to change it, restore a backup into a new cluster"
+                "--{name} {given} has no effect: this cluster began with --{name} {actual}; \
+                 {advice}"
             );
         }
     }

@@ -129,6 +129,7 @@ async fn metrics_follow_what_nodes_do() {
     assert_eq!(seen["psdb_raft_is_leader{node=\"m1\",group=\"masters\"}"], 1.0);
     assert_eq!(seen["psdb_workers{node=\"m1\",status=\"alive\"}"], 2.0);
     assert_eq!(seen["psdb_databases{node=\"m1\"}"], 1.0);
+    assert_eq!(seen["psdb_last_backup_timestamp_seconds{node=\"m1\"}"], 0.0);
     assert!(fetch(&of_master, "GET", "/").await.0.starts_with("HTTP/1.1 404"));
     assert!(fetch(&of_master, "POST", "/metrics").await.0.starts_with("HTTP/1.1 405"));
 
