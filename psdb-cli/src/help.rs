@@ -77,7 +77,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
         "Cluster",
         &[
             "status", "masters", "workers", "shards", "worker", "master", "shard", "upgrade",
-            "compact", "lock", "user", "verify",
+            "reshard", "compact", "lock", "user", "verify",
         ],
     ),
     ("Faults", &["kill", "restart", "pause", "partition", "drop", "heal"]),
@@ -636,11 +636,22 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "shard",
-        "shard move SHARD FROM TO [--no-wait] | lead SHARD WORKER",
-        "move one replica of a shard to another worker, or move its leader",
+        "shard move SHARD FROM TO [--no-wait] | lead SHARD WORKER | grow N [--yes]",
+        "move a replica or the leader of a shard, or add shards to the cluster",
         "'move' returns when the replica on TO votes and the one on FROM is deleted. Ctrl-C stops \
-         only the waiting. 'lead' makes a worker that has a replica the leader.\n\n  \
-         shard move 7 w1 w4\n  shard lead 7 w2",
+         only the waiting. 'lead' makes a worker that has a replica the leader. 'grow' adds empty \
+         shards until the cluster has N; none can be removed.\n\n  \
+         shard move 7 w1 w4\n  shard lead 7 w2\n  shard grow 32 --yes",
+    ),
+    topic(
+        "reshard",
+        "reshard [shards=N [--no-wait | --dry-run] | abort]",
+        "move the database to more or fewer shards while it is in use, or show or abort that",
+        "The cluster copies the documents, and then switches; requests wait for a moment then. \
+         Until the switch they take twice their space, which --dry-run estimates. Ctrl-C stops \
+         only the waiting. A change of an index, a constraint or the feed aborts the copy, and so \
+         does 'clear'. History and undo end at the switch.\n\n  \
+         reshard shards=16\n  reshard\n  reshard abort",
     ),
     topic(
         "compact",

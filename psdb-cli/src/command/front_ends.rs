@@ -82,6 +82,10 @@ worker remove ID
 shard move 1 FROM TO
 shard lead 1 WORKER
 master lead ID
+shard grow 32
+reshard
+reshard shards=8
+reshard abort
 user create NAME
 user list
 user passwd NAME
@@ -200,6 +204,10 @@ fn in_rust(operation: Operation) -> Cell {
         O::RemoveMaster => call!(|client: &Client| client.remove_master(NAME)),
         O::FinishUpgrade => call!(|client: &Client| client.finish_upgrade()),
         O::Compact => call!(|client: &Client| client.compact()),
+        O::GrowCluster => call!(|client: &Client, shards: u32| client.grow_cluster(shards)),
+        O::Reshard => call!(|db: &Database, shards: u32| db.reshard(shards)),
+        O::GetResharding => call!(|db: &Database| db.resharding()),
+        O::AbortResharding => call!(|db: &Database| db.abort_resharding()),
         O::DrainWorker => call!(|client: &Client| client.drain_worker(NAME, true)),
         O::RemoveWorker => call!(|client: &Client| client.remove_worker(NAME)),
         O::MoveShard => {
@@ -339,6 +347,10 @@ fn in_python(operation: Operation) -> Cell {
         O::MoveShard => "client.move_shard",
         O::MoveLeader => "client.move_leader",
         O::Compact => "client.compact",
+        O::GrowCluster => "client.grow_cluster",
+        O::Reshard => "db.reshard",
+        O::GetResharding => "db.resharding",
+        O::AbortResharding => "db.abort_resharding",
         O::Login => "psdb.connect",
         O::CreateUser => "users.create",
         O::ListUsers => "users.list",

@@ -44,6 +44,7 @@ pub(crate) enum Command {
     },
     Index(Index),
     Constraint(Constraint),
+    Reshard(Reshard),
     Use {
         name: String,
     },
@@ -370,6 +371,25 @@ pub(crate) enum MemberChange {
     MoveShard { shard: u32, from: String, to: String, wait: bool },
     /// Makes a worker the leader of a shard, or a master that of the masters.
     MoveLeader { shard: Option<u32>, to: String },
+    /// Adds shards until the cluster has this many.
+    GrowCluster { shards: u32, yes: bool },
+}
+
+/// What `reshard` does with the database in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reshard {
+    /// Shows the state of the last resharding.
+    Show,
+    /// Moves it to this many shards. With `wait` the command returns when that has ended.
+    Begin {
+        shards: u32,
+        wait: bool,
+    },
+    /// Only estimates the space that this needs.
+    Estimate {
+        shards: u32,
+    },
+    Abort,
 }
 
 /// A fault that `psdb dev` causes in its cluster, or the end of one.

@@ -2,7 +2,7 @@
 
 use psdb::operations::{Edit, Effect, Operation};
 
-use super::{Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Source, User};
+use super::{Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Reshard, Source, User};
 
 impl Command {
     /// The operation that the command asks for; `None` if it asks the database for nothing.
@@ -58,6 +58,9 @@ impl Command {
             Command::Backup(Backup::Write { .. }) => Operation::Backup,
             Command::Backup(Backup::Restore { .. } | Backup::Abandon { .. }) => Operation::Restore,
             Command::Compact => Operation::Compact,
+            Command::Reshard(Reshard::Begin { .. }) => Operation::Reshard,
+            Command::Reshard(Reshard::Abort) => Operation::AbortResharding,
+            Command::Reshard(Reshard::Show | Reshard::Estimate { .. }) => Operation::GetResharding,
             Command::Workers => Operation::ListWorkers,
             Command::Masters => Operation::ListMasters,
             Command::Shards { .. } => Operation::ListShards,
@@ -120,7 +123,11 @@ impl Command {
     pub(crate) fn changes_documents(&self) -> bool {
         match self {
             Command::Use { .. } => true,
-            Command::Member(_) | Command::Lock(_) | Command::User(_) | Command::Compact => false,
+            Command::Member(_)
+            | Command::Lock(_)
+            | Command::User(_)
+            | Command::Compact
+            | Command::Reshard(_) => false,
             _ => self.is_write(),
         }
     }
@@ -201,6 +208,7 @@ impl MemberChange {
             MemberChange::RemoveMaster { .. } => Operation::RemoveMaster,
             MemberChange::MoveShard { .. } => Operation::MoveShard,
             MemberChange::MoveLeader { .. } => Operation::MoveLeader,
+            MemberChange::GrowCluster { .. } => Operation::GrowCluster,
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The masters check whether a node of that name exists.
 
+use super::resharding::shard_count;
 use super::{Parsed, Parser, number};
 use crate::command::MemberChange;
 
@@ -58,9 +59,14 @@ impl Parser<'_> {
     }
 
     pub(super) fn shard(&mut self) -> Parsed<MemberChange> {
-        let action = self.word("move or lead")?;
+        let action = self.word("move, lead or grow")?;
+        if action == "grow" {
+            let (count, yes) =
+                self.with_flag("how many shards the cluster should have", "--yes")?;
+            return Ok(MemberChange::GrowCluster { shards: shard_count(&count)?, yes });
+        }
         if action != "move" && action != "lead" {
-            return Err(format!("unexpected '{action}'; write move or lead"));
+            return Err(format!("unexpected '{action}'; write move, lead or grow"));
         }
         let shard = number(&action, &self.word("the shard's number")?)?;
         let shard = u32::try_from(shard).map_err(|_| format!("there is no shard {shard}"))?;

@@ -19,6 +19,7 @@ mod indexes;
 mod members;
 pub(super) mod pipelines;
 mod queries;
+mod resharding;
 pub(super) mod scanner;
 mod spellings;
 pub(super) mod tokens;
@@ -183,6 +184,7 @@ impl Parser<'_> {
             "backup" => Command::Backup(self.backup()?),
             "restore" => Command::Backup(self.restore()?),
             "compact" => Command::Compact,
+            "reshard" => Command::Reshard(self.reshard()?),
             "workers" => Command::Workers,
             "masters" => Command::Masters,
             "shards" => Command::Shards { by_name: self.flag("--names")? },
@@ -348,9 +350,7 @@ impl Parser<'_> {
                     "unexpected '{word}'; indexes are a JSON array such as [\"name\"]"
                 ));
             };
-            let count = number("shards", count)?;
-            let count = u32::try_from(count).map_err(|_| format!("{count} shards are too many"))?;
-            once(&mut shards, count, "'shards'")?;
+            once(&mut shards, resharding::shard_count(count)?, "'shards'")?;
         }
 
         Ok(Command::Create {

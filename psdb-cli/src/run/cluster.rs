@@ -17,7 +17,7 @@ use super::{Done, Runner};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Json;
-use crate::output::simple::{bytes, table};
+use crate::output::simple::{bytes, plural, table};
 
 /// The pause between two checks of `status --wait`.
 pub(crate) const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -335,6 +335,7 @@ impl Summary {
             Err(error) => lines.push(format!("databases  not counted: {error}")),
         }
         lines.extend(disk_line(&self.cluster.disks, &self.releases));
+        lines.extend(self.cluster.backup_age.map(backup_line));
         lines.push(format!("releases   {}", releases_text(&self.releases)));
 
         for (problem, is_warning) in self.findings() {
@@ -407,8 +408,18 @@ impl Summary {
         let findings = findings.map(|(it, warning)| finding(it.kind(), &it.to_string(), warning));
         fields.push(("findings", Json::List(findings.collect())));
         fields.push(("disks", Json::List(self.cluster.disks.iter().map(disk_object).collect())));
+        let millis = |age: Duration| Json::Number(age.as_millis() as u64);
+        fields.push(("backup_age_millis", self.cluster.backup_age.map_or(Json::Null, millis)));
         fields
     }
+}
+
+/// The age of the last backup, in the largest unit of which it has at least two.
+fn backup_line(age: Duration) -> String {
+    let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
+    let fits = |(seconds, _): &(u64, &str)| age.as_secs() >= 2 * seconds;
+    let (seconds, unit) = units.into_iter().find(fits).unwrap_or((1, "seconds"));
+    format!("backup     {} ago", plural(age.as_secs() / seconds, unit))
 }
 
 /// The disk space of all nodes that have reported it, and the names of the other `members`.

@@ -57,6 +57,17 @@ impl Runner {
                 let text = format!("Master '{master}' removed; its name is used up");
                 self.output.answer("master", &text, member("master", &master))
             }
+            MemberChange::GrowCluster { shards, .. } => {
+                self.output.progress("the workers start the new shards");
+                let grown = self.client().grow_cluster(shards).await;
+                self.output.clear_progress();
+                grown?;
+                let text = format!(
+                    "The cluster has {}. Databases keep theirs until 'reshard'",
+                    counted(shards.into(), "shards")
+                );
+                self.output.answer("shard", &text, vec![("shards", u64::from(shards).into())])
+            }
             MemberChange::MoveShard { shard, from, to, wait } => {
                 self.move_shard(ShardId(shard), &from, &to, wait).await
             }

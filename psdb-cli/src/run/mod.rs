@@ -30,6 +30,7 @@ mod locks;
 mod members;
 mod pipelines;
 mod queries;
+mod resharding;
 mod suggestions;
 mod transactions;
 mod undo;
@@ -238,6 +239,7 @@ impl Runner {
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,
             Command::Compact => self.compact().await,
+            Command::Reshard(reshard) => self.reshard(reshard).await,
             Command::Workers => self.workers().await,
             Command::Masters => self.masters().await,
             Command::Shards { by_name } => self.shards(by_name).await,

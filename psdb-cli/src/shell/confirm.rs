@@ -85,6 +85,9 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
         (Command::Member(MemberChange::RemoveMaster { master, yes: false }), _) => Some(format!(
             "Remove master '{master}' permanently? Its name cannot be used again. [y/N] "
         )),
+        (Command::Member(MemberChange::GrowCluster { shards, yes: false }), _) => {
+            Some(format!("Give the cluster {shards} shards in all? None can be removed. [y/N] "))
+        }
         (Command::Member(MemberChange::FinishUpgrade { yes: false }), _) => {
             Some("Finish the upgrade? No node can go back after that. [y/N] ".into())
         }

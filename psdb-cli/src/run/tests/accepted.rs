@@ -34,12 +34,13 @@ const INSIDE_DATABASES: &str = "configure, clear, index create, index drop, expi
     expiry drop, rule set, rule drop, feed on, feed off, undo since, undo apply";
 const OTHER_WRITES: &str = "lock acquire, lock renew, lock release, master add, master remove, \
     worker drain, worker undrain, worker remove, shard move, shard lead, master lead, \
-    upgrade finish, compact, user create, user passwd, user grant, \
-    user revoke, user delete, user token create, user token revoke, user require on";
+    shard grow, reshard, reshard abort, upgrade finish, compact, user create, user passwd, \
+    user grant, user revoke, user delete, user token create, user token revoke, user require on";
 const SCANS: &str = "from, query, readall, count, group, distinct, describe";
 const IN_ANY_TRANSACTION: &str = "read, read_by, explain, explain from, export, snapshot count, \
     commit, abort, use, list, index list, constraints, feed, lock list, status, masters, workers, \
-    shards, user list, backup verify, heal, set, help, version, man, completion bash, exit";
+    shards, reshard, user list, backup verify, heal, set, help, version, man, completion bash, \
+    exit";
 
 /// Fails unless exactly the commands in the `expected` lists pass `test`.
 #[track_caller]
