@@ -79,6 +79,7 @@ impl Administration {
                 "workers": workers.collect::<Vec<_>>(),
                 "shards": shards.collect::<Vec<_>>(),
                 "disks": disks.collect::<Vec<_>>(),
+                "backup_age": status.backup_age.map(|age| age.as_secs_f64()),
             }))
         })
     }
@@ -88,6 +89,10 @@ impl Administration {
             let workers = client.compact().await?;
             Ok(data!(workers))
         })
+    }
+
+    fn grow_cluster(&self, py: Python<'_>, shards: u32) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.grow_cluster(shards).await?.into()))
     }
 
     fn add_master(&self, py: Python<'_>, name: String, address: String) -> PyResult<Call> {

@@ -1,6 +1,6 @@
 //! `Databases`: creates, lists and deletes databases, and defines their indexes and constraints.
 
-use psdb::client::{Constraints, Expiry, IndexInfo};
+use psdb::client::{Constraints, Expiry, IndexInfo, Resharding};
 use psdb::protocol::IndexState;
 use psdb::query::Lambda;
 use pyo3::prelude::*;
@@ -83,6 +83,37 @@ impl Databases {
     fn deny_full_scan(&self, py: Python<'_>, name: String, deny: bool) -> PyResult<Call> {
         self.0
             .call(py, async move |it| Ok(it.database(&name).set_deny_full_scan(deny).await?.into()))
+    }
+
+    fn reshard(&self, py: Python<'_>, name: String, shards: u32, wait: bool) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let database = client.database(&name);
+            let ended = if wait {
+                database.reshard(shards).await
+            } else {
+                database.begin_resharding(shards).await
+            };
+            Ok(ended?.into())
+        })
+    }
+
+    fn resharding(&self, py: Python<'_>, name: String, aborts: bool) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let database = client.database(&name);
+            let asking = if aborts { database.abort_resharding() } else { database.resharding() };
+            Ok(match asking.await? {
+                Resharding::Idle { shards } => data!({"state": "idle", "shards": shards}),
+                Resharding::Copying { shards, copied, documents } => data!({
+                    "state": "copying", "shards": shards, "copied": copied, "documents": documents,
+                }),
+                Resharding::Switching { shards } => data!({"state": "switching", "shards": shards}),
+                Resharding::Aborted { reason } => data!({"state": "aborted", "reason": reason}),
+            })
+        })
+    }
+
+    fn resharding_space(&self, py: Python<'_>, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(data!(it.database(&name).resharding_space().await?)))
     }
 
     /// Returns the index, and a note or `None`.

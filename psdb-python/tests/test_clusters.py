@@ -39,6 +39,24 @@ def test_compact_returns_the_space_of_deleted_documents(tmp_path):
         assert 200_000 < disk["compressed_bytes"] < min(disk["page_bytes"], disk["bytes"])
 
 
+def test_a_cluster_grows_and_a_database_follows(tmp_path):
+    with psdb.cluster(masters=1, workers=1, shards=2, replicas=1) as cluster:
+        users = cluster.create("users", shards=2)
+        users.insert_many({"_id": f"u{n:03}", "n": n} for n in range(300))
+        before = list(users.find())
+        with pytest.raises(psdb.Error, match="shard"):
+            users.reshard(3)
+        cluster.grow_cluster(3)
+        assert users.resharding_space() > 0
+        users.reshard(3)
+        assert users.resharding() == users.abort_resharding() == {"state": "idle", "shards": 3}
+        assert list(users.find()) == before
+
+        assert cluster.status()["backup_age"] is None
+        cluster.backup(tmp_path / "backup")
+        assert 0 <= cluster.status()["backup_age"] < 60
+
+
 def test_status_and_changes_of_the_cluster():
     with psdb.cluster(masters=1, workers=2, shards=1, replicas=1) as cluster:
         [shard] = until(lambda: [it for it in cluster.status()["shards"] if it["leader"]])

@@ -205,6 +205,10 @@ class Client(Scope):
         """Moves a replica from one worker to another."""
         return self._run(self._administration().move_shard(shard, source, target), nothing)
 
+    def grow_cluster(self, shards: int) -> None:
+        """Adds empty shards until the cluster has this many. None can be removed."""
+        return self._run(self._administration().grow_cluster(shards), nothing)
+
     def move_leader(self, shard: int | None, target: str) -> None:
         """Makes a worker the leader of a shard, or with `None` a master that of the masters."""
         return self._run(self._administration().move_leader(shard, target), nothing)

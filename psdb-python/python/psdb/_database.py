@@ -34,7 +34,16 @@ from ._inserts import Stream, documents_in
 from ._models import reader
 from ._names import stored_path
 from ._pipeline import Pipeline
-from ._reports import Constraints, FeedInfo, FieldInfo, ImportReport, IndexInfo, Plan, UndoReport
+from ._reports import (
+    Constraints,
+    FeedInfo,
+    FieldInfo,
+    ImportReport,
+    IndexInfo,
+    Plan,
+    Resharding,
+    UndoReport,
+)
 from ._results import Page, Results
 from ._runner import Runner, need_blocking, nothing, run_or_else, same
 from ._warnings import Skipped, counted, noted, warn_of_missing_zone, warn_of_skipped
@@ -554,6 +563,24 @@ class Database(Generic[T]):
     def deny_full_scan(self, deny: bool = True) -> None:
         """Refuses queries that no index can answer, or allows them again."""
         return self._run(self._definitions().deny_full_scan(self.name, deny), nothing)
+
+    # Shards
+
+    def reshard(self, shards: int, *, wait: bool = True) -> None:
+        """Moves the database to this many shards while it is in use. The cluster does the work."""
+        return self._run(self._definitions().reshard(self.name, shards, wait), nothing)
+
+    def resharding(self) -> Resharding:
+        """Returns the state of the last resharding."""
+        return self._run(self._definitions().resharding(self.name, False))
+
+    def abort_resharding(self) -> Resharding:
+        """Aborts a resharding that has not switched yet, and returns the state afterwards."""
+        return self._run(self._definitions().resharding(self.name, True))
+
+    def resharding_space(self) -> int:
+        """Estimates the bytes that a resharding needs for each replica, before compression."""
+        return self._run(self._definitions().resharding_space(self.name))
 
     # The feed
 

@@ -1,6 +1,6 @@
 """What calls return besides documents. Times are ISO 8601 text in UTC."""
 
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 
 class DatabaseInfo(TypedDict):
@@ -184,7 +184,7 @@ class NodeDisk(TypedDict):
 
 
 class Status(TypedDict):
-    """The state of a cluster."""
+    """The state of a cluster. `backup_age` is that of its newest complete backup, in seconds."""
 
     healthy: bool
     problems: list[Problem]
@@ -193,6 +193,17 @@ class Status(TypedDict):
     workers: list[WorkerInfo]
     shards: list[ShardInfo]
     disks: list[NodeDisk]
+    backup_age: float | None
+
+
+class Resharding(TypedDict):
+    """The state of a resharding. Only a copy has the counts, and an abort only its `reason`."""
+
+    state: Literal["idle", "copying", "switching", "aborted"]
+    shards: NotRequired[int]
+    copied: NotRequired[int]
+    documents: NotRequired[int]
+    reason: NotRequired[str]
 
 
 class CompactedWorker(TypedDict):
