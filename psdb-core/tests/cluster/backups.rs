@@ -26,7 +26,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::support::writers::{DELAY, Writers};
-use crate::{TIMEOUT, eventually, three_and_three};
+use crate::{TIMEOUT, eventually, restart_everything, three_and_three};
 
 const DIRECTORY: &str = "/backup";
 
@@ -648,4 +648,25 @@ async fn blocks_of_a_failed_sync_are_not_used_again() {
         disk.power_on();
         assert_restorable(&cluster, &disk, &format!("seed {seed}")).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cluster_remembers_its_last_complete_backup() {
+    let (cluster, disk) = (three_and_three(1).start().await.expect("starts"), SimDisk::new());
+    let minutes = async || {
+        let status = cluster.client().status().await.expect("answers");
+        status.backup_age.map(|age| age.as_secs() / 60)
+    };
+    assert_eq!(minutes().await, None);
+    backup(&cluster, &disk).await.expect("saves");
+    cluster.env().sleep(Duration::from_secs(60)).await;
+    assert_eq!(minutes().await, Some(1));
+
+    let foreign = SimDisk::new();
+    backup(&small().await, &foreign).await.expect("saves");
+    backup(&cluster, &foreign).await.expect_err("the directory is another cluster's");
+    restart_everything(&cluster).await;
+    assert_eq!(minutes().await, Some(1));
+    backup(&cluster, &disk).await.expect("saves");
+    assert_eq!(minutes().await, Some(0));
 }

@@ -70,6 +70,7 @@ mod recovery;
 mod released;
 mod releases;
 mod repairs;
+mod resharding;
 mod retries;
 mod rules;
 mod sessions;

@@ -14,6 +14,7 @@
 //! has lost two workers, before and after its recovery, and a feed with a token of version 2. Its
 //! `vectors/` has page files of version 2 and documents of version 3. Its `encrypted/` was killed
 //! with entries in its log, and got a second data key then. Its `backup/` is encrypted too.
+//! Its `resharded/` has a database after a resharding, and was killed during that of another.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -428,4 +429,26 @@ async fn an_encrypted_directory_and_its_backup_are_read() -> Result<(), Error> {
     assert_eq!(cluster.client().compact().await?[0].note, None);
     assert_eq!(notes.count("lambda d: len(d['text']) == d['n']").await?.count, 111);
     cluster.close().await
+}
+
+/// `users` went from one shard to four between the two updates after `before.token`.
+#[tokio::test]
+async fn a_resharding_of_level_5_continues() -> Result<(), Error> {
+    let place = unpack("level-5/resharded.tar.xz");
+    let (directory, token) =
+        (place.path().join("resharded"), read(&place.path().join("before.token")));
+    let cluster = Cluster::open(&directory).await?;
+    let [users, notes] = ["users", "notes"].map(|name| cluster.client().database(name));
+    notes.await_resharding(2, &mut |_| ()).await?;
+    assert_eq!(notes.count_all().await?.count, 3_000);
+
+    users.insert_one(&json!({"mail": "a"})).await.expect_err("it is unique");
+    let mut feed = users.watch().after(token.trim()).await?;
+    for change in ["update ada - 1", "update bob - 2"] {
+        assert_eq!(events(&mut feed).await?.iter().map(short).collect::<Vec<_>>(), [change]);
+    }
+    assert!(cluster.client().status().await?.backup_age.is_some());
+    cluster.close().await?;
+    check_files(&directory);
+    Ok(())
 }
