@@ -17,6 +17,7 @@ use crate::feed::feed_workload;
 use crate::health::health_workload;
 use crate::losses::loss_workload;
 use crate::mixed_workload;
+use crate::resharding::resharding_workload;
 use crate::transactions::{embedded_workload, transaction_workload};
 
 /// Reads the results of an earlier run: `SEED ok|failed CLASS=TIMES,...` on each line.
@@ -83,6 +84,7 @@ async fn workload(world: World) {
         Ok("feed") => Box::pin(feed_workload(world)).await,
         Ok("health") => Box::pin(health_workload(world)).await,
         Ok("losses") => Box::pin(loss_workload(world)).await,
+        Ok("resharding") => Box::pin(resharding_workload(world)).await,
         Ok(other) => panic!("there is no workload '{other}'"),
     }
 }

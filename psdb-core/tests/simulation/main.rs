@@ -20,9 +20,10 @@
 //! | `terms` | a master remembers its votes |
 //!
 //! `transactions` is a simulation of its own kind, for transactions and constraints, `feed` is one
-//! for the change feed, `health` one for `status`, and `losses` one for lost workers.
+//! for the change feed, `health` one for `status`, `losses` one for lost workers, and `resharding`
+//! one for databases that change their shards.
 //!
-//! `scripts/simulate` runs many seeds of all four, and goes on after a break.
+//! `scripts/simulate` runs many seeds of each, and goes on after a break.
 
 mod activity;
 mod catalog;
@@ -45,6 +46,7 @@ mod races;
 mod random_documents;
 mod registers;
 mod repeater;
+mod resharding;
 mod slow_reader;
 mod sweeps;
 mod terms;

@@ -63,6 +63,11 @@ pub(crate) async fn feed_workload(world: World) {
     stage.end().await;
 }
 
+/// Writers and readers of feeds that keep all events.
+pub(crate) async fn run_with_all_events(stage: &Stage) {
+    Box::pin(Clients::create(stage).await.keep_all_events()).await;
+}
+
 /// Creates a database with a feed, and returns its first token.
 async fn create(stage: &Stage, name: &str, shards: u32) -> String {
     let database = stage.client().create_database(name).shards(shards).await.expect("creates");
@@ -118,17 +123,20 @@ impl<'a> Clients<'a> {
 
         let past = Past::new(self, &whole, has_close_clocks);
         let others = readers.rest(OTHERS, start_of_others);
-        let (others, (), ()) =
-            join3(others, readers.resume_late(&whole), past.judge_since(3)).await;
+        // Times, history and undo end at a resharding.
+        let since = OptionFuture::from((!stage.reshards).then(|| past.judge_since(3)));
+        let (others, (), _) = join3(others, readers.resume_late(&whole), since).await;
         assert_holds(
             OTHERS,
             check(&others.received(), &all_documents(&stage.setting, OTHERS).await),
         );
         writers.judge(OTHERS, &others.received());
 
-        past.judge_histories(&histories);
-        past.judge_copy().await;
-        past.judge_undo().await;
+        if !stage.reshards {
+            past.judge_histories(&histories);
+            past.judge_copy().await;
+            past.judge_undo().await;
+        }
         println!("feed: {} batches, {} resumptions", whole.batches.len(), hops.len());
     }
 

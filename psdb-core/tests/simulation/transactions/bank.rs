@@ -21,7 +21,7 @@ use crate::encryption::key;
 const DATABASE: &str = "bank";
 const DIRECTORY: &str = "/backup";
 
-pub(super) async fn run(stage: &Stage) {
+pub(crate) async fn run(stage: &Stage) {
     let world = &stage.setting.world;
     let database =
         stage.client().create_database(DATABASE).shards(stage.shards).await.expect("creates");

@@ -52,7 +52,7 @@ struct Lists<'a> {
     history: RefCell<Vec<Run<Key, i64, Filter>>>,
 }
 
-pub(super) async fn run(stage: &Stage) {
+pub(crate) async fn run(stage: &Stage) {
     let create = stage.client().create_database(DATABASE).shards(stage.shards);
     let create = if stage.one_in(2) { create.index("colour") } else { create };
     let database = create.await.expect("creates");

@@ -14,16 +14,16 @@
 //! After the faults of each seed, `hot` proves that all writers of the same documents get through,
 //! and `stage` that no transaction stays undecided.
 
-mod bank;
+pub(crate) mod bank;
 mod bulk;
 mod duty;
 mod expiry;
 mod hot;
-mod lists;
-mod named;
+pub(crate) mod lists;
+pub(crate) mod named;
 mod new_leader;
 pub(crate) mod stage;
-mod unique;
+pub(crate) mod unique;
 
 use psdb_core::testing::simulation::each_seed;
 use psdb_core::{World, simulate};

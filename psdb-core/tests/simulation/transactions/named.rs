@@ -37,7 +37,7 @@ struct Names<'a> {
     answers: RefCell<BTreeMap<u64, Answers>>,
 }
 
-pub(super) async fn run(stage: &Stage) {
+pub(crate) async fn run(stage: &Stage) {
     let database =
         stage.client().create_database(DATABASE).shards(stage.shards).await.expect("creates");
     let books = (0..BOOKS).map(|number| json!({"_id": number.to_string(), "names": []}));

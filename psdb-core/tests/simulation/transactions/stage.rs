@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join4};
+use futures_util::future::{join, join_all, join5};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::SimDisk;
 use psdb_core::raft::RaftConfig;
@@ -22,7 +22,7 @@ use psdb_core::testing::serializability::End;
 use psdb_core::world::FaultClass;
 use psdb_core::{Address, Client, Cluster, Error, Outcome, Result, World};
 
-use crate::{RECOVERY, Setting, assert_no_mistake, eventually, short_logs};
+use crate::{RECOVERY, Setting, assert_no_mistake, eventually, resharding, short_logs};
 
 /// How long the clients work, in virtual time.
 const WORK: Duration = Duration::from_secs(30);
@@ -35,6 +35,7 @@ pub(crate) const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 pub(crate) struct Stage {
     pub(crate) setting: Setting,
     pub(crate) is_embedded: bool,
+    pub(crate) reshards: bool,
     /// How many shards a database gets. With one, an embedded transaction needs no message.
     pub(crate) shards: u32,
     /// The disk of the embedded database.
@@ -75,21 +76,33 @@ impl Stage {
     /// A stage whose clients work for this time.
     pub(crate) async fn start_for(world: World, work: Duration) -> Stage {
         let is_embedded = world.random_below(10) == 0;
-        Stage::start_as(world, work, is_embedded).await
+        Stage::start_as(world, work, (is_embedded, false)).await
     }
 
     pub(crate) async fn start_embedded(world: World) -> Stage {
-        Stage::start_as(world, WORK, true).await
+        Stage::start_as(world, WORK, (true, false)).await
     }
 
-    async fn start_as(world: World, work: Duration, is_embedded: bool) -> Stage {
+    /// As [`Stage::start_for`], with an operator who reshards the databases during the faults.
+    pub(crate) async fn start_resharding(world: World, work: Duration) -> Stage {
+        let is_embedded = world.random_below(10) == 0;
+        Stage::start_as(world, work, (is_embedded, true)).await
+    }
+
+    async fn start_as(
+        world: World,
+        work: Duration,
+        (is_embedded, reshards): (bool, bool),
+    ) -> Stage {
         let shards = if is_embedded && world.random_below(2) == 0 { 1 } else { SHARDS };
         let disk = SimDisk::new();
         let cluster = if is_embedded {
             embedded(&world, &disk).await
         } else {
-            let builder =
-                crate::encryption::cluster(&world).masters(1).workers(3).replicas(3).shards(SHARDS);
+            // The next leader of the masters has to continue a resharding.
+            let masters = if reshards && world.random_below(2) == 0 { 3 } else { 1 };
+            let builder = crate::encryption::cluster(&world).masters(masters);
+            let builder = builder.workers(3).replicas(3).shards(SHARDS);
             // Then many checkpoints and snapshots have undecided transactions.
             let has_short_logs = world.random_below(2) == 0;
             let raft = RaftConfig { snapshot_after: 20, ..short_logs() };
@@ -102,6 +115,7 @@ impl Stage {
         Stage {
             setting: Setting { world, cluster, end },
             is_embedded,
+            reshards,
             shards,
             disk,
             interrupts_clients,
@@ -151,6 +165,12 @@ impl Stage {
         beside: impl Future<Output = ()>,
     ) {
         let Setting { world, cluster, .. } = &self.setting;
+        let resharded = if self.reshards {
+            self.client().database_names().await.expect("lists")
+        } else {
+            Vec::new()
+        };
+        let resharded: Vec<String> = resharded.into_iter().map(|(_, name)| name).collect();
         let longest = Duration::from_secs(1 << self.below(3));
         let faults = world.faults().only(&self.classes.take());
         let faults = faults.at_once(1 + self.below(3) as usize).longest(longest);
@@ -165,13 +185,17 @@ impl Stage {
             world.settle(RECOVERY).await.expect("works again after the faults");
         };
         let clients = join_all((0..CLIENTS).map(|number| self.repeat(number, &work)));
-        join4(watch, clients, self.strike_workers(), beside).await;
+        let operator = Box::pin(resharding::operate(self, &resharded));
+        join5(watch, clients, self.strike_workers(), beside, operator).await;
 
         // The commit of a client that was dropped may go on until its time limit.
         world.settle(RECOVERY).await.expect("settles");
         world.sleep(Duration::from_secs(if self.interrupts_clients { 6 } else { 2 })).await;
         cluster.settle(RECOVERY).await.expect("settles");
         self.wait_until_decided().await;
+        if self.reshards {
+            Box::pin(resharding::judge(self, &resharded)).await;
+        }
     }
 
     async fn repeat(&self, number: u64, work: &impl AsyncFn(u64, Client) -> Result<()>) {

@@ -27,7 +27,7 @@ struct Users<'a> {
     refused: Cell<u64>,
 }
 
-pub(super) async fn run(stage: &Stage) {
+pub(crate) async fn run(stage: &Stage) {
     let is_ready = stage.one_in(2);
     let create = stage.client().create_database(DATABASE).shards(stage.shards);
     let database = if is_ready { create.unique(INDEX) } else { create }.await.expect("creates");
