@@ -167,6 +167,14 @@ impl Reusable {
     }
 }
 
+/// Returns whether the name of a directory of backups is meant as a URL of S3. Some libraries for
+/// paths turn its two slashes into one.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub fn is_s3_url(directory: &Path) -> bool {
+    let start = directory.as_os_str().as_encoded_bytes().first_chunk::<4>();
+    start.is_some_and(|start| start.eq_ignore_ascii_case(b"s3:/"))
+}
+
 /// Whether `blocks` are less than a quarter of a file.
 fn is_mostly_unused(file_bytes: u64, blocks: &[SavedBlock]) -> bool {
     let used: u64 = blocks.iter().map(|block| block.totals.bytes).sum();
@@ -183,7 +191,11 @@ pub(crate) fn unlock(
     path: &Path,
     key: Option<&EncryptionKey>,
 ) -> Result<Arc<dyn Disk>> {
-    let has_data = disk.list(path).unwrap_or_default().iter().any(|name| has_data(name));
+    let has_data = match disk.list(path) {
+        Ok(names) => names.iter().any(|name| has_data(name)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        Err(error) => return Err(storage_error("read", path, &error)),
+    };
     Ok(with_keyring(disk, DataKeys::of(&**disk, path).unlock(key, has_data)?))
 }
 
@@ -213,6 +225,8 @@ pub(crate) fn hold(
     let held = disk.lock_existing(&file, Sharing::Shared);
     let is_taken = held.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
     if is_taken || !disk.exists(&file) {
+        // `exists` does not tell a missing file from a disk that has failed.
+        disk.list(path).map_err(|error| storage_error("read", path, &error))?;
         return refuse(path, &format!("backup {number} is being pruned"));
     }
     Ok((backup, held.ok()))

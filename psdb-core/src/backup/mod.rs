@@ -10,6 +10,9 @@
 //! A directory can have many backups of one cluster. Each is complete by itself, but a later one
 //! writes only blocks of documents that no earlier one has.
 //!
+//! The disk can be object storage (`psdb::backup_disk`). So a file only grows at its end, and only
+//! a file whose name ends in `.part` is renamed.
+//!
 //! - `manifest`: the content of `backup-N.psdb`.
 //! - `documents`: the files with documents, block by block.
 //! - `directory`: finds, opens and checks the files.
@@ -34,6 +37,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 
+pub use directory::is_s3_url;
 pub(crate) use directory::{
     BackupDirectory, Reusable, check_files, hold, path_of, skipped, unlock,
 };

@@ -165,8 +165,7 @@ impl VerifyBackup {
         self
     }
 
-    /// Reads from another disk, such as a simulated one in a test.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    /// Reads from another disk, such as the one that `psdb::backup_disk` returns for S3.
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> VerifyBackup {
         self.disk = disk;
         self

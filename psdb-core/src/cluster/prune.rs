@@ -84,6 +84,12 @@ impl PruneBackups {
         self
     }
 
+    /// Prunes on another disk, such as the one that `psdb::backup_disk` returns for S3.
+    pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> PruneBackups {
+        self.disk = disk;
+        self
+    }
+
     /// Uses another clock and another disk, such as simulated ones in a test.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn within(mut self, env: Env, disk: Arc<dyn Disk>) -> PruneBackups {

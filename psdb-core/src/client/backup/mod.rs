@@ -1,4 +1,4 @@
-//! Backups and restores, between a cluster and a directory of this machine.
+//! Backups and restores, between a cluster and a directory.
 
 pub(super) mod restore;
 pub(super) mod save;

@@ -182,8 +182,7 @@ impl Restore {
         self
     }
 
-    /// Reads from another disk, such as a simulated one in a test.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    /// Reads from another disk, such as the one that `psdb::backup_disk` returns for S3.
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Restore {
         self.disk = disk;
         self

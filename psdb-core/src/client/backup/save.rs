@@ -31,6 +31,7 @@ use super::unfinished_restore::{UnfinishedRestore, denied_as};
 use super::{saved_tokens, saved_users};
 use crate::backup::{
     BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
+    is_s3_url,
 };
 use crate::client::Client;
 use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
@@ -64,7 +65,8 @@ const CREATED_DATABASES: usize = 10;
 pub struct Backup {
     client: Client,
     directory: PathBuf,
-    disk: Arc<dyn Disk>,
+    /// `None` is the disk of this machine.
+    disk: Option<Arc<dyn Disk>>,
     key: Option<EncryptionKey>,
     report: Report,
 }
@@ -151,7 +153,7 @@ impl Client {
         Backup {
             client: self.clone(),
             directory: directory.as_ref().to_owned(),
-            disk: Arc::new(RealDisk::new()),
+            disk: None,
             key: None,
             report: Report::default(),
         }
@@ -183,15 +185,19 @@ impl Backup {
         self
     }
 
-    /// Writes to another disk, such as a simulated one in a test.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    /// Writes to another disk, such as the one that `psdb::backup_disk` returns for S3.
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Backup {
-        self.disk = disk;
+        self.disk = Some(disk);
         self
     }
 
     async fn run(self) -> Result<BackupSummary> {
         self.client.scope.check_alone("a backup")?;
+        // Otherwise the backup would go to a local directory with the name `s3:`.
+        if self.disk.is_none() && is_s3_url(&self.directory) {
+            let reason = "a backup to S3 needs `.on_disk(psdb::backup_disk(url)?)`".into();
+            return Err(Error::InvalidRequest { reason });
+        }
         let router = &self.client.router;
         let begun = router.env().instant();
         let key = router.page_key(router.deadline(self.client.timeout)).await?;
@@ -225,7 +231,8 @@ impl Backup {
 
     async fn write(&self, cluster: u64) -> Result<BackupSummary> {
         let env = self.client.router.env();
-        let (disk, path, key) = (self.disk.clone(), self.directory.clone(), self.key.clone());
+        let disk = self.disk.clone().unwrap_or_else(|| Arc::new(RealDisk::new()));
+        let (path, key) = (self.directory.clone(), self.key.clone());
         let open = move || BackupDirectory::open(&disk, &path, cluster, key.as_ref());
         let mut directory = env.blocking(open).await?;
         let Reusable { blocks, damaged } = directory.take_reusable(env).await;
