@@ -33,6 +33,7 @@
 //! | import and export files | the module `files`, with the feature `files` |
 //! | open a directory that other processes use too | [`open`] |
 //! | encrypt a directory or a backup | [`encryption`] |
+//! | keep backups on S3 | [`backup_disk()`], with the feature `s3` |
 //! | embed a database, or start a cluster in a test | [`Cluster`] |
 //! | call the gRPC API directly | [`proto::v1`] |
 //!
@@ -43,6 +44,7 @@
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod access;
+mod backup_disk;
 pub mod client;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod duration;
@@ -53,6 +55,8 @@ pub mod operations;
 pub mod proto;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod relative_to;
+#[cfg(feature = "s3")]
+mod s3;
 mod shared;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod tls;
@@ -61,6 +65,7 @@ pub mod transport;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod wire;
 
+pub use backup_disk::backup_disk;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use client::connect_with;
 #[doc(inline)]

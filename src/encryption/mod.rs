@@ -81,7 +81,7 @@ pub fn is_encrypted(directory: impl AsRef<Path>) -> bool {
 ///
 /// The directory may be in use. Its owner encrypts its data again in the background, as soon as it
 /// has the new key; [`crate::Client::compact`] waits for that. In a directory of backups, only what
-/// is written later gets the new data key.
+/// is written later gets the new data key. That can be [on S3](crate::backup_disk()).
 ///
 /// # Errors
 ///
@@ -96,9 +96,12 @@ pub async fn rotate_key(
         return Err(Error::InvalidRequest { reason: "the new key is the present one".into() });
     }
     let path = directory.as_ref().to_owned();
+    let env = Env::real().with_disk(crate::backup_disk(&path)?);
     let rotate = move || {
         // Then root gives the new file to the owner of the directory.
-        let env = Env::real().holding(&path).map_err(|error| unreadable(&path, &error))?;
+        let env = env.holding(&path).map_err(|error| unreadable(&path, &error))?;
+        // A server that does not answer would look like a directory without keys.
+        env.disk().list(&path).map_err(|error| unreadable(&path, &error))?;
         DataKeys::of(&**env.disk(), &path).rotate(&key, new_key.as_ref()).map_err(|error| {
             match error {
                 StorageError::InUse { .. } => Error::NotReady {
