@@ -577,7 +577,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
          can have earlier backups of the same cluster: then only documents in changed or damaged \
          blocks are written. A backup that was interrupted continues when the command is repeated. \
          It needs the permission 'read' for all databases. Without the permission 'cluster' it has \
-         no users, and is partial.\n\n\
+         no users, and is partial. DIR can be s3://BUCKET/PREFIX, with AWS_ACCESS_KEY_ID, \
+         AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.\n\n\
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
          has to match every document of a database. A large backup is restored into a \

@@ -2,10 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use psdb::backup::is_s3_url;
 use psdb::encryption;
 use psdb::env::Env;
 use psdb::storage::Identity;
 
+use crate::backup_place::BackupPlace;
 use crate::failure::Failure;
 use crate::output::{Json, Output};
 use crate::parse;
@@ -40,17 +42,17 @@ pub(crate) async fn run(output: &mut Output, keys: &Keys, words: &[String]) -> R
     };
     parse::check_path(directory).map_err(mistake)?;
     let path = Path::new(directory);
-    std::fs::read_dir(path).map_err(|error| Failure::file("read", directory, error))?;
+    let place = BackupPlace::existing(directory).await?;
 
-    if !encryption::is_encrypted(path) && encryption::is_encrypted(path.join("master-1")) {
+    if !place.is_encrypted && encryption::is_encrypted(path.join("master-1")) {
         return Err(Failure::usage(format!(
             "{directory} has a cluster; rotate each node in it, such as {directory}/master-1"
         )));
     }
 
-    let has_backups = Identity::read(&Env::real(), path)?.is_none();
+    let has_backups = is_s3_url(path) || Identity::read(&Env::real(), path)?.is_none();
     let source = if has_backups { &keys.backup } else { &keys.data };
-    let Some(key) = source.key_of(path).await? else {
+    let Some(key) = place.key(source).await? else {
         return Err(Failure::usage(format!("{directory} is not encrypted")));
     };
     let new_key = if keeps_key { None } else { Some(source.successor(new_file, path).await?) };

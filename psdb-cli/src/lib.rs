@@ -24,6 +24,7 @@
 
 #![allow(clippy::large_futures, reason = "a command runs once, on the large stack of `main`")]
 
+mod backup_place;
 mod command;
 mod connection;
 mod exit;

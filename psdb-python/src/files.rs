@@ -7,7 +7,7 @@ use psdb::files::{
     ColumnType, Export, ExportOptions, Form, Header, Import, ImportEvent, ImportOptions,
     ImportSummary, Mark, OnConflict,
 };
-use psdb::{Cluster, Result};
+use psdb::{Cluster, Result, backup_disk};
 use pyo3::prelude::*;
 use serde_json::json;
 
@@ -128,8 +128,8 @@ impl Files {
 
     fn backup(&self, py: Python<'_>, directory: PathBuf, key: Option<Key>) -> PyResult<Call> {
         self.0.call(py, async move |client| {
-            let done =
-                key.into_iter().fold(client.backup_to(directory), |it, key| it.key(key.0)).await?;
+            let backup = client.backup_to(&directory).on_disk(backup_disk(&directory)?);
+            let done = key.into_iter().fold(backup, |it, key| it.key(key.0)).await?;
             let damaged = done.damaged_files.iter().map(|path| path.display().to_string());
             Ok(data!({
                 "number": done.number,
@@ -156,7 +156,8 @@ impl Files {
         key: Option<Key>,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
-            let restore = client.restore_from(directory).databases(databases);
+            let restore = client.restore_from(&directory).on_disk(backup_disk(&directory)?);
+            let restore = restore.databases(databases);
             let restore = key.into_iter().fold(restore, |it, key| it.key(key.0));
             let restore = shards.into_iter().fold(restore, psdb::client::Restore::shards);
             let done = number.into_iter().fold(restore, psdb::client::Restore::number).await?;
@@ -191,7 +192,8 @@ pub(crate) fn prune_backups(
     key: Option<Key>,
 ) -> PyResult<Call> {
     Ok(Call::new(Process::current(py)?, async move {
-        let pruning = keep.into_iter().fold(Cluster::prune_backups(directory), PruneBackups::keep);
+        let pruning = Cluster::prune_backups(&directory).on_disk(backup_disk(&directory)?);
+        let pruning = keep.into_iter().fold(pruning, PruneBackups::keep);
         let pruning = key.into_iter().fold(pruning, |it, key| it.key(key.0));
         let done = older_than.into_iter().fold(pruning, |it, age| it.older_than(age.0)).await?;
         Ok(data!({
@@ -210,10 +212,8 @@ pub(crate) fn verify_backup(
     key: Option<Key>,
 ) -> PyResult<Call> {
     Ok(Call::new(Process::current(py)?, async move {
-        let done = key
-            .into_iter()
-            .fold(Cluster::verify_backup(directory), |it, key| it.key(key.0))
-            .await?;
+        let verification = Cluster::verify_backup(&directory).on_disk(backup_disk(&directory)?);
+        let done = key.into_iter().fold(verification, |it, key| it.key(key.0)).await?;
         let databases = done.databases.iter().map(|(name, count)| (name.clone(), json!(count)));
         Ok(data!({
             "number": done.number,

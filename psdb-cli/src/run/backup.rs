@@ -14,6 +14,7 @@ use psdb::{Cluster, Result};
 use tokio::sync::watch;
 
 use super::{Done, Runner};
+use crate::backup_place::{BackupPlace, absolute};
 use crate::command::{Backup, Prune, Verify};
 use crate::failure::Failure;
 use crate::output::simple::{counted, plural};
@@ -45,8 +46,9 @@ impl Runner {
             return Err(Failure::file("back up", &missing.display().to_string(), error));
         }
         let (report, progress) = watch::channel(BackupProgress::default());
-        let backup = self.client().backup_to(absolute(directory)?);
-        let key = self.backup_key.key_of(directory.as_ref()).await?;
+        let place = BackupPlace::find(directory).await?;
+        let key = place.key(&self.backup_key).await?;
+        let backup = self.client().backup_to(place.path).on_disk(place.disk);
         let backup = key.into_iter().fold(backup, psdb::client::Backup::key);
         let backup = backup.on_progress(move |now| {
             report.send_replace(now);
@@ -112,11 +114,13 @@ impl Runner {
         databases: Vec<String>,
     ) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
-        let restore = self.client().restore_from(readable(directory)?).databases(databases);
+        let place = BackupPlace::existing(directory).await?;
         let key = match self.tried_key.take() {
             Some(key) => Some(key),
-            None => self.backup_key.key_of(directory.as_ref()).await?,
+            None => place.key(&self.backup_key).await?,
         };
+        let restore = self.client().restore_from(place.path).on_disk(place.disk);
+        let restore = restore.databases(databases);
         let restore = key.into_iter().fold(restore, psdb::client::Restore::key);
         let mut restore = restore.on_progress(move |now| {
             report.send_replace(now);
@@ -205,9 +209,10 @@ impl Runner {
 
 /// Removes old backups. It needs no open database.
 pub(crate) async fn prune(output: &mut Output, wanted: &Prune, key: &KeySource) -> Done {
-    let pruning = Cluster::prune_backups(readable(&wanted.directory)?);
-    let pruning =
-        key.key_of(wanted.directory.as_ref()).await?.into_iter().fold(pruning, PruneBackups::key);
+    let place = BackupPlace::existing(&wanted.directory).await?;
+    let key = place.key(key).await?;
+    let pruning = Cluster::prune_backups(place.path).on_disk(place.disk);
+    let pruning = key.into_iter().fold(pruning, PruneBackups::key);
     let pruning = wanted.keep.into_iter().fold(pruning, PruneBackups::keep);
     let done = wanted.older_than.into_iter().fold(pruning, PruneBackups::older_than).await?;
 
@@ -235,8 +240,9 @@ pub(crate) async fn prune(output: &mut Output, wanted: &Prune, key: &KeySource) 
 /// Restores a backup for trial. It needs no open database.
 pub(crate) async fn verify(output: &mut Output, trial: &Verify, key: &KeySource) -> Done {
     let (report, progress) = watch::channel(BackupProgress::default());
-    let verification = Cluster::verify_backup(readable(&trial.directory)?);
-    let key = key.key_of(trial.directory.as_ref()).await?;
+    let place = BackupPlace::existing(&trial.directory).await?;
+    let key = place.key(key).await?;
+    let verification = Cluster::verify_backup(place.path).on_disk(place.disk);
     let verification = key.into_iter().fold(verification, VerifyBackup::key);
     let mut verification = verification.on_progress(move |now| {
         report.send_replace(now);
@@ -349,17 +355,6 @@ async fn show<T>(
             }
         }
     }
-}
-
-/// The path from the root, so that it does not depend on the directory of this process.
-fn absolute(directory: &str) -> std::result::Result<PathBuf, Failure> {
-    std::path::absolute(directory).map_err(|error| Failure::file("find", directory, error))
-}
-
-/// As [`absolute`], for a directory that has to be there.
-fn readable(directory: &str) -> std::result::Result<PathBuf, Failure> {
-    fs::read_dir(directory).map_err(|error| Failure::file("read", directory, error))?;
-    absolute(directory)
 }
 
 /// Checks that a directory does not exist yet or is empty, since it is deleted at the end.

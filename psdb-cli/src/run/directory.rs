@@ -10,6 +10,7 @@ use psdb::Client;
 use psdb::files::FileFormat;
 
 use super::{Done, Runner};
+use crate::backup_place::BackupPlace;
 use crate::command::{Backup, Command, Import, MemberChange};
 use crate::connection::ShellConnection;
 use crate::failure::Failure;
@@ -43,7 +44,8 @@ impl Runner {
                 && command.changes_an_empty_cluster()
             {
                 if let Command::Backup(Backup::Restore { directory, .. }) = command {
-                    self.tried_key = self.backup_key.key_of(directory.as_ref()).await?;
+                    let place = BackupPlace::find(directory).await?;
+                    self.tried_key = place.key(&self.backup_key).await?;
                 }
                 if self.can_try(command) {
                     tried = Box::pin(self.try_in_memory(settings, command.clone())).await;

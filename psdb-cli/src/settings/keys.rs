@@ -90,10 +90,19 @@ impl KeySource {
 
     /// Returns the key for a directory, and asks for it if that needs one and none is given.
     pub(crate) async fn key_of(&self, directory: &Path) -> Result<Option<EncryptionKey>, Failure> {
+        self.key_for(directory, encryption::is_encrypted(directory)).await
+    }
+
+    /// As [`KeySource::key_of`], for a directory that may not be on this machine.
+    pub(crate) async fn key_for(
+        &self,
+        directory: &Path,
+        is_encrypted: bool,
+    ) -> Result<Option<EncryptionKey>, Failure> {
         if let Some(given) = self.given()? {
             return Ok(Some(given));
         }
-        if !encryption::is_encrypted(directory) {
+        if !is_encrypted {
             return if self.is_required {
                 self.ask_new(directory).await.map(Some)
             } else {

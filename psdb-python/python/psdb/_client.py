@@ -140,7 +140,8 @@ class Client(Scope):
     ) -> BackupReport:
         """Adds a consistent backup of all databases to a directory, while others write.
 
-        It is encrypted only with a `key` or `key_file` of its own.
+        The directory can be the string "s3://BUCKET/PREFIX". The backup is encrypted only with a
+        `key` or `key_file` of its own.
         """
         return self._run(
             _native.Files(self._client).backup(directory, native_key(key, key_file)),
