@@ -7,6 +7,8 @@ RUN cargo build --release --locked --workspace --bins
 
 FROM debian:bookworm-slim
 RUN useradd --system --uid 999 --home-dir /var/lib/psdb --create-home psdb
+# The CAs for backups to S3.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /source/target/release/psdb-server /source/target/release/psdb /usr/local/bin/
 USER psdb
 VOLUME /var/lib/psdb
