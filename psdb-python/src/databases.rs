@@ -112,8 +112,9 @@ impl Databases {
         })
     }
 
-    fn resharding_space(&self, py: Python<'_>, name: String) -> PyResult<Call> {
-        self.0.call(py, async move |it| Ok(data!(it.database(&name).resharding_space().await?)))
+    fn resharding_space(&self, py: Python<'_>, name: String, shards: u32) -> PyResult<Call> {
+        self.0
+            .call(py, async move |it| Ok(data!(it.database(&name).resharding_space(shards).await?)))
     }
 
     /// Returns the index, and a note or `None`.

@@ -47,7 +47,7 @@ def test_a_cluster_grows_and_a_database_follows(tmp_path):
         with pytest.raises(psdb.Error, match="shard"):
             users.reshard(3)
         cluster.grow_cluster(3)
-        assert users.resharding_space() > 0
+        assert users.resharding_space(3) > users.resharding_space(2) == 0
         users.reshard(3)
         assert users.resharding() == users.abort_resharding() == {"state": "idle", "shards": 3}
         assert list(users.find()) == before

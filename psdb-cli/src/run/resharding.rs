@@ -18,7 +18,7 @@ impl Runner {
             Reshard::Show => database.resharding().await?,
             Reshard::Abort => database.abort_resharding().await?,
             Reshard::Estimate { shards } => {
-                let space = database.resharding_space().await?;
+                let space = database.resharding_space(shards).await?;
                 let fields = vec![
                     ("database", Json::text(database.name())),
                     ("shards", u64::from(shards).into()),
@@ -41,10 +41,9 @@ impl Runner {
         shards: u32,
         wait: bool,
     ) -> Result<Resharding, Failure> {
-        let space = database.resharding_space().await?;
-        let is_needed = database.resharding().await? != Resharding::Idle { shards };
+        let space = database.resharding_space(shards).await?;
         database.begin_resharding(shards).await?;
-        if is_needed {
+        if space > 0 {
             self.output.note(&format!("note: {}", needs(space)));
         }
         if !wait {

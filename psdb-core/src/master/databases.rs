@@ -13,7 +13,7 @@ use super::service::{Answer, Loads, incomplete};
 use super::{Core, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse,
+    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, check_shard_count,
 };
 use crate::query::time_field::TimeUnit;
 use crate::sharding::RingSpec;
@@ -141,13 +141,7 @@ impl Core {
 
         let most = metadata.announced_shards();
         let count = requested.unwrap_or(default_shards(most));
-        if count == 0 || count > most {
-            return Err(Error::InvalidRequest {
-                reason: format!(
-                    "shards={count}: a database takes 1 to {most} shards, as many as the cluster has"
-                ),
-            });
-        }
+        check_shard_count(count, most)?;
 
         // On one machine it gains nothing to keep databases apart.
         if self.directory.is_embedded() {

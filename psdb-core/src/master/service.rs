@@ -233,7 +233,7 @@ impl Core {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
             // Every master answers the first six itself (`Shared::master_message`), and workers
-            // the next five. No envelope has the last one.
+            // the next ones. No envelope has the last one.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
             | MasterRequest::GetSession
@@ -243,6 +243,7 @@ impl Core {
             | MasterRequest::CheckWorker
             | MasterRequest::IsEncrypted
             | MasterRequest::Survey { .. }
+            | MasterRequest::SurveySources
             | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::GetActivity
             | MasterRequest::Compact { .. }

@@ -272,6 +272,24 @@ pub enum Command {
         /// When it began, by the clock of the leader.
         began_at: Timestamp,
     },
+    /// As [`Command::Resume`], when the shards have reshardings that the survivor does not know.
+    /// From level 5 on.
+    ResumeWithSources {
+        /// What the survivor has learned.
+        found: Box<super::Resumption>,
+        /// The source of each target.
+        sources: BTreeMap<DatabaseId, DatabaseId>,
+    },
+    /// Keeps the documents of a former layout, since recovered shards lack their copies. From level
+    /// 5 on. Repeatable.
+    KeepLayout {
+        /// The former layout.
+        former: DatabaseId,
+        /// Those of its shards that still have its documents.
+        shards: Vec<ShardId>,
+        /// Whether it becomes the database again. If not, it is kept beside it.
+        takes_name: bool,
+    },
 }
 
 /// What a worker reports of itself when it starts.

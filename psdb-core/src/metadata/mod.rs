@@ -30,6 +30,7 @@
 //! - `lost_log`: how a single node continues after its log was lost.
 //! - `lost_workers`: how a shard continues after most of its workers were lost.
 //! - `resumption`: how a surviving master continues after the others were lost.
+//! - `missed_switches`: what both do when a survivor has missed a resharding.
 //!
 //! Invariants:
 //! 1. Each database id and each clear token is used once; both only grow.
@@ -54,6 +55,7 @@ mod lock_command;
 mod locks;
 mod lost_log;
 mod lost_workers;
+mod missed_switches;
 mod moves;
 mod resharding;
 mod resumption;
@@ -279,7 +281,11 @@ impl Metadata {
                 Ok(Response::Done)
             }
             Command::ChangeAccess { change, key } => self.change_access(time, change, key),
-            Command::Resume(found) => self.resume(time, *found),
+            Command::Resume(found) => self.resume(time, *found, &BTreeMap::new()),
+            Command::ResumeWithSources { found, sources } => self.resume(time, *found, &sources),
+            Command::KeepLayout { former, shards, takes_name } => {
+                self.keep_layout(former, shards, takes_name)
+            }
             Command::RecoverShards(found) => self.recover_shards(time, *found),
             Command::AddShards { placements } => self.add_shards(placements),
             Command::ShardsAnnounced { shards } => {

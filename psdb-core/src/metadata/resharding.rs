@@ -16,12 +16,10 @@
 //!
 //! **See also:** `master::resharding`, which copies; `shard::transit` for what the shards do.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use super::databases::check_shards;
-use super::resumption::FoundDatabase;
 use super::{DatabaseRecord, IndexNews, Metadata, Response, not_yet};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, Definition, FeedSettings, IndexDefinition, LayoutName, next_feed,
@@ -81,18 +79,11 @@ impl Metadata {
 
         self.last_database += 1;
         let id = DatabaseId(self.last_database);
-        let continued = |definition: &IndexDefinition| match definition.feed() {
-            Some(feed) => {
-                let (id, shards) = (next_feed(feed.id, id), shards.len() as u64);
-                Definition::Feed(FeedSettings { id, shards, ..feed }).into()
-            }
-            None => definition.clone(),
-        };
         let info = DatabaseInfo {
             name: LayoutName::Target(name).text(),
             id,
             state: DatabaseState::Creating,
-            indexes: source.info.indexes.iter().map(continued).collect(),
+            indexes: continued(&source.info.indexes, id, &shards),
             shards,
             ring,
             deny_full_scan: false,
@@ -145,7 +136,7 @@ impl Metadata {
         Ok(Response::Done)
     }
 
-    fn exchange(
+    pub(super) fn exchange(
         &mut self,
         time: Timestamp,
         mut source: DatabaseRecord,
@@ -224,41 +215,6 @@ impl Metadata {
         }
     }
 
-    /// Decides each resharding by what the shards have, because a surviving master may have missed
-    /// its end, or logged one that was never committed. It has switched if the target has got
-    /// later definitions: no source departs before that.
-    pub(super) fn resume_reshardings(
-        &mut self,
-        time: Timestamp,
-        found: &mut BTreeMap<DatabaseId, FoundDatabase>,
-    ) {
-        for record in self.own_databases().cloned().collect::<Vec<_>>() {
-            let Some(layout) = LayoutName::parse(&record.info.name) else { continue };
-            let Ok(mut owner) = self.named(layout.owner()) else { continue };
-            let is_opened = |target: &DatabaseRecord| {
-                found.get(&target.info.id).is_some_and(|it| it.definitions.0 > 0)
-            };
-            match layout {
-                LayoutName::Target(_) if is_opened(&record) => self.exchange(time, owner, record),
-                LayoutName::Target(_) => drop(found.remove(&record.info.id)),
-                LayoutName::Former(name, id)
-                    if !is_opened(&owner)
-                        && self.former_layouts(name).last().is_some_and(|it| it.info.id == id) =>
-                {
-                    let mut source =
-                        DatabaseRecord { created_at: owner.created_at, ..record.clone() };
-                    name.clone_into(&mut source.info.name);
-                    owner.info.name =
-                        format!("{}:{}", LayoutName::Target(name).text(), owner.info.id);
-                    found.remove(&owner.info.id);
-                    self.rename(owner);
-                    self.rename(source);
-                }
-                LayoutName::Former(..) => {}
-            }
-        }
-    }
-
     /// Stores a record that is new or has a new name.
     pub(super) fn rename(&mut self, record: DatabaseRecord) {
         if let Some(old) = self.databases.get(&record.info.id) {
@@ -267,4 +223,20 @@ impl Metadata {
         self.names.insert(record.info.name.as_str().into(), record.info.id);
         self.databases.insert(record.info.id, Arc::new(record));
     }
+}
+
+/// The definitions of a database, for its next layout `id` on these shards.
+pub(super) fn continued(
+    definitions: &[IndexDefinition],
+    id: DatabaseId,
+    shards: &[ShardId],
+) -> Vec<IndexDefinition> {
+    let next = |definition: &IndexDefinition| match definition.feed() {
+        Some(feed) => {
+            let (id, shards) = (next_feed(feed.id, id), shards.len() as u64);
+            Definition::Feed(FeedSettings { id, shards, ..feed }).into()
+        }
+        None => definition.clone(),
+    };
+    definitions.iter().map(next).collect()
 }

@@ -59,7 +59,12 @@ impl Metadata {
         Generation::of(self.map.epoch.0)
     }
 
-    pub(super) fn resume(&mut self, time: Timestamp, found: Resumption) -> Result<Response> {
+    pub(super) fn resume(
+        &mut self,
+        time: Timestamp,
+        found: Resumption,
+        sources: &BTreeMap<DatabaseId, DatabaseId>,
+    ) -> Result<Response> {
         let Resumption { generation, lost, workers, placements, mut databases } = found;
         if generation <= self.generation() {
             return Ok(Response::Done);
@@ -97,6 +102,7 @@ impl Metadata {
         }
 
         self.resume_reshardings(time, &mut databases);
+        self.resume_unknown_reshardings(time, &mut databases, sources);
         self.resume_databases(time, first, databases);
         Ok(Response::Done)
     }

@@ -466,6 +466,7 @@ impl MasterRequest {
             MasterRequest::Heartbeat(_)
             | MasterRequest::Introduce(_)
             | MasterRequest::Survey { .. }
+            | MasterRequest::SurveySources
             | MasterRequest::RecoverShards(_)
             | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::EndHold { .. }

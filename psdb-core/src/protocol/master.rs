@@ -512,6 +512,9 @@ pub enum MasterRequest {
     },
     /// Returns how long ago the newest complete backup began. From level 5 on.
     GetBackupAge,
+    /// Asks a worker from which database each of its resharded ones was copied. Release 0.1.2
+    /// cannot read it.
+    SurveySources,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -589,4 +592,6 @@ pub enum MasterResponse {
     Layouts(DatabaseInfo, Vec<super::FormerLayout>),
     /// The answer to [`MasterRequest::GetBackupAge`]; `None` before the first backup.
     BackupAge(Option<Duration>),
+    /// The target and the source of reshardings.
+    Sources(Vec<(DatabaseId, DatabaseId)>),
 }

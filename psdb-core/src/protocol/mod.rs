@@ -87,7 +87,7 @@ pub use resharding::{
     FormerLayout, LayoutName, Resharding, Scanned, TransitRequest, TransitResponse, TransitStep,
     Unsent,
 };
-pub(crate) use resharding::{LEFT_VERSION, next_feed};
+pub(crate) use resharding::{LEFT_VERSION, check_shard_count, next_feed};
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
     After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, RecordPage,

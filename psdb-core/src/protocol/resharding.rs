@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{DatabaseInfo, DatabaseTotals, FeedSettings, IndexDefinition};
 use crate::codec::digest;
-use crate::types::{DatabaseId, DocumentId, LogIndex, ShardId};
+use crate::types::{DatabaseId, DocumentId, Error, LogIndex, Result, ShardId};
 
 const TARGET: &str = "$resharding:";
 const FORMER: &str = "$former:";
@@ -65,6 +65,16 @@ pub struct FormerLayout {
     pub info: DatabaseInfo,
     /// How long ago it was left.
     pub age: Duration,
+}
+
+/// Refuses `count` shards for a database in a cluster that has `most`.
+pub(crate) fn check_shard_count(count: u32, most: u32) -> Result<()> {
+    if (1..=most).contains(&count) {
+        return Ok(());
+    }
+    let reason =
+        format!("shards={count}: a database takes 1 to {most} shards, as many as the cluster has");
+    Err(Error::InvalidRequest { reason })
 }
 
 /// The id of the feed that continues the feed `former` in the database `next`.
@@ -133,6 +143,8 @@ pub enum TransitStep {
     Expect {
         /// The target.
         database: DatabaseId,
+        /// The database of which it is a copy.
+        source: DatabaseId,
         /// Its definitions.
         definitions: Vec<IndexDefinition>,
     },

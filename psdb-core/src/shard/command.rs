@@ -144,7 +144,9 @@ impl Command {
                 _ => 0,
             },
             Command::Transit(step) => match &**step {
-                TransitStep::Receive { documents, .. } => documents.iter().map(|it| it.len()).sum(),
+                TransitStep::Receive { documents, .. } => {
+                    documents.iter().map(bytes::Bytes::len).sum()
+                }
                 _ => 0,
             },
             _ => 0,

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::{Command, Shard};
-use crate::protocol::{IndexDefinition, KnownDefinitions};
+use crate::protocol::{IndexDefinition, KnownDefinitions, LEFT_VERSION, TransitStep};
 use crate::raft::{StateError, StateMachine as _};
 use crate::storage::Snapshot;
 use crate::types::DatabaseId;
@@ -18,7 +18,7 @@ use crate::types::DatabaseId;
 pub(crate) struct KnownConstraints(pub(crate) BTreeMap<DatabaseId, KnownDefinitions>);
 
 impl KnownConstraints {
-    /// Begins with a checkpoint. The committed commands follow with [`KnownConstraints::add`].
+    /// Begins with a checkpoint. The later commands follow with [`KnownConstraints::add`].
     pub(crate) fn new(checkpoint: Option<&Snapshot>) -> Result<KnownConstraints, StateError> {
         let mut known = KnownConstraints::default();
         let shard = checkpoint.map(Shard::open).transpose()?;
@@ -28,8 +28,13 @@ impl KnownConstraints {
         Ok(known)
     }
 
-    pub(crate) fn add(&mut self, command: &Command) {
+    pub(crate) fn add(&mut self, command: &Command, is_committed: bool) {
         match command {
+            // A survivor commits all that it has, so these documents will be gone.
+            Command::Transit(step) if let TransitStep::Depart { database, .. } = **step => {
+                self.note(database, LEFT_VERSION, &[]);
+            }
+            _ if !is_committed => {}
             Command::Open { database, indexes } => self.note(*database, 0, indexes),
             Command::SetIndexes { database, version, definitions } => {
                 self.note(*database, *version, definitions);

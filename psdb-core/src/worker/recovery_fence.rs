@@ -20,7 +20,7 @@ use crate::env::Instant;
 use crate::protocol::{Recovery, ShardSurvey, WorkerSurvey};
 use crate::shard::Shard;
 use crate::sorted::Gather as _;
-use crate::types::{Epoch, Error, Generation, Result};
+use crate::types::{DatabaseId, Epoch, Error, Generation, Result};
 
 /// After this time without an answer of its masters, a worker may follow a survivor.
 const MASTERS_LOST_AFTER: Duration = Duration::from_secs(5);
@@ -93,5 +93,10 @@ impl Core {
         let led = join_all(led).await.into_iter().flatten().gather();
         let replicas = self.replicas.ids_in_log();
         Ok(WorkerSurvey { heartbeat: self.heartbeat(), follows, has_masters, replicas, led })
+    }
+
+    /// The target and the source of each resharding that one of its replicas has seen.
+    pub(super) fn sources(&self) -> Vec<(DatabaseId, DatabaseId)> {
+        self.replicas.all().iter().flat_map(|(_, it)| it.look(Shard::sources).1).collect()
     }
 }

@@ -150,9 +150,7 @@ fn read_replica(
     let mut known =
         KnownConstraints::new(checkpoint.as_ref()).map_err(|error| error.to_public())?;
     Offline::visit_commands(log, &mut |at, command| {
-        if at.0 <= end.committed {
-            known.add(&command);
-        }
+        known.add(&command, at.0 <= end.committed);
         tail.add(at, command);
     });
     let members = end.members.into_values().collect();

@@ -659,7 +659,7 @@ async fn the_cluster_remembers_its_last_complete_backup() {
     };
     assert_eq!(minutes().await, None);
     backup(&cluster, &disk).await.expect("saves");
-    cluster.env().sleep(Duration::from_secs(60)).await;
+    cluster.env().sleep(Duration::from_mins(1)).await;
     assert_eq!(minutes().await, Some(1));
 
     let foreign = SimDisk::new();

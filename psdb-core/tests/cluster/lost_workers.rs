@@ -21,14 +21,14 @@ async fn give_up(cluster: &Cluster, survivor: &str, lost: &[&str]) -> Result<()>
 }
 
 /// Stops a worker, gives the lost ones up there, and starts it.
-async fn continue_from(cluster: &Cluster, survivor: &str, lost: &[&str]) {
+pub(crate) async fn continue_from(cluster: &Cluster, survivor: &str, lost: &[&str]) {
     crash(cluster, &[survivor]).await;
     give_up(cluster, survivor, lost).await.expect("leaves its note");
     restart(cluster, &[survivor]).await;
 }
 
 /// Waits until `status` has problems of exactly these kinds. Returns a new client.
-async fn with_problems(cluster: &Cluster, kinds: &[ProblemKind]) -> Client {
+pub(crate) async fn with_problems(cluster: &Cluster, kinds: &[ProblemKind]) -> Client {
     let client = cluster.new_client();
     eventually(cluster, &format!("the problems are {kinds:?}"), || async {
         client.status().await.is_ok_and(|status| {

@@ -43,7 +43,7 @@ pub(crate) async fn running(cluster: &Cluster, nodes: &[&str]) -> usize {
 }
 
 /// Waits until the cluster is healthy with this only master. Returns a new client.
-async fn led_by(cluster: &Cluster, master: &str) -> Client {
+pub(crate) async fn led_by(cluster: &Cluster, master: &str) -> Client {
     let client = cluster.new_client();
     eventually(cluster, &format!("{master} serves alone"), || async {
         client.status().await.is_ok_and(|status| {

@@ -578,9 +578,9 @@ class Database(Generic[T]):
         """Aborts a resharding that has not switched yet, and returns the state afterwards."""
         return self._run(self._definitions().resharding(self.name, True))
 
-    def resharding_space(self) -> int:
+    def resharding_space(self, shards: int) -> int:
         """Estimates the bytes that a resharding needs for each replica, before compression."""
-        return self._run(self._definitions().resharding_space(self.name))
+        return self._run(self._definitions().resharding_space(self.name, shards))
 
     # The feed
 

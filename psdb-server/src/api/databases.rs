@@ -77,7 +77,7 @@ impl DatabaseService for Api {
         let client = self.admit(&request).await?;
         let v1::ReshardRequest { database, shards, dry_run } = request.into_inner();
         let database = client.database(&database);
-        let space_bytes = database.resharding_space().await.map_err(failed)?;
+        let space_bytes = database.resharding_space(shards).await.map_err(failed)?;
         if !dry_run {
             database.begin_resharding(shards).await.map_err(failed_in_shards)?;
         }

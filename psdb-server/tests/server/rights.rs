@@ -454,6 +454,7 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::FinishUpgrade, "cluster"),
         (MasterRequest::EndHold { is_trial: true }, ""),
         (MasterRequest::Survey { adopt: None }, ""),
+        (MasterRequest::SurveySources, ""),
         (MasterRequest::AnnounceMasters { cluster: 1, masters: Vec::new() }, ""),
         (MasterRequest::ListWorkers, "cluster"),
         (MasterRequest::ListMasters, "cluster"),

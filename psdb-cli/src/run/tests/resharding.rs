@@ -28,7 +28,8 @@ async fn a_wrong_number_of_shards_names_its_cause() {
     for (line, cause) in [
         ("reshard 4", "write 'reshard shards=N'"),
         ("reshard abort --no-wait", "write 'reshard shards=N'"),
-        ("reshard shards=0", "shards"),
+        ("reshard shards=0", "a database takes 1 to"),
+        ("reshard shards=99 --dry-run", "as many as the cluster has"),
         ("reshard shards=5000000000", "too many"),
         ("shard grow 1 --yes", "none can be removed"),
         ("shard grow 500 --yes", "an embedded database has"),

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::client::{Client, Database};
-use crate::protocol::{Resharding, calls};
+use crate::protocol::{Resharding, calls, check_shard_count};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Feature, GroupId, Result};
 
@@ -111,14 +111,15 @@ impl<T> Database<T> {
         self.untyped().abort_resharding_untyped()
     }
 
-    /// Estimates how many bytes a resharding needs besides the database, for one replica of each
-    /// shard. Compression is not counted, so the files usually need less.
+    /// Estimates how many bytes a move to this many shards needs besides the database, for one
+    /// replica of each shard. Compression is not counted, so the files usually need less.
     ///
     /// # Errors
     ///
-    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
-    pub fn resharding_space(&self) -> BoxFuture<'static, Result<u64>> {
-        self.untyped().resharding_space_untyped()
+    /// [`Error::InvalidRequest`] if the cluster lacks the shards; [`Error::DatabaseNotFound`],
+    /// [`Error::Unavailable`].
+    pub fn resharding_space(&self, shards: u32) -> BoxFuture<'static, Result<u64>> {
+        self.untyped().resharding_space_untyped(shards)
     }
 }
 
@@ -192,8 +193,13 @@ impl Database {
     }
 
     #[inline(never)]
-    fn resharding_space_untyped(self) -> BoxFuture<'static, Result<u64>> {
+    fn resharding_space_untyped(self, shards: u32) -> BoxFuture<'static, Result<u64>> {
         Box::pin(async move {
+            let (map, _) = self.client().ask(calls::GetMap {}).await?;
+            check_shard_count(shards, map.shards.len() as u32)?;
+            if self.client().get_database(self.name()).await?.shards.len() == shards as usize {
+                return Ok(0);
+            }
             let size = self.sum_stats(None).await?;
             let entries = self.index_statuses().await?.into_iter().flatten().map(|it| it.entries);
             let unique =

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::client::NamedRequest;
 use crate::client::route::combiner::{Call, Place};
 use crate::client::route::receipt::Updated;
 use crate::client::route::router::{Router, RouterCore};
@@ -65,7 +66,7 @@ impl RouterCore {
             };
 
             // A former shard may have forgotten the first attempt, too.
-            let is_retry = call.idempotency_key.is_some_and(|key| key.is_retry());
+            let is_retry = call.idempotency_key.is_some_and(NamedRequest::is_retry);
             if write.is_repeated || write.may_repeat && is_retry && self.was_resharded(place.1) {
                 Box::pin(self.judge_existing(place, &copy, &mut receipt.results, call.deadline))
                     .await;

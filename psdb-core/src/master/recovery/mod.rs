@@ -21,6 +21,7 @@
 //! `metadata::resumption`.
 
 mod constraints;
+mod layouts;
 mod placements;
 mod shards;
 
@@ -32,7 +33,7 @@ use futures_util::future::join_all;
 use super::Core;
 use super::service::{Answer, registration};
 use crate::env::{Instant, Task};
-use crate::metadata::{Command, Metadata, Resumption};
+use crate::metadata::{Metadata, Resumption};
 use crate::protocol::{
     DatabaseState, HeartbeatReply, MasterRequest, MasterResponse, Recovery, WorkerSurvey,
 };
@@ -153,13 +154,14 @@ impl Core {
         let needs_all = waited < self.options.dead_after;
         let (placements, databases) =
             placements::derive(&metadata, own.generation, followers, needs_all)?;
-        let resume = Command::Resume(Box::new(Resumption {
+        let found = Box::new(Resumption {
             generation: own.generation,
             lost: self.admission.removed(),
             workers: followers.values().map(|answer| registration(&answer.heartbeat)).collect(),
             placements,
             databases,
-        }));
+        });
+        let resume = self.resume_command(found, followers).await?;
         self.propose(&resume, RESUME_TIMEOUT).await.map_err(|error| error.to_string())?;
         self.report_recovery(&metadata);
         Ok(())
@@ -199,10 +201,10 @@ impl Core {
     fn report_recovery(&self, before: &Metadata) {
         for record in self.group.state().databases() {
             let database = &record.info.name;
-            if before.database_by_id(record.info.id).is_none() {
-                tracing::warn!(%database, "a database was found whose name is lost");
-            } else if record.info.state == DatabaseState::Deleting {
+            if record.info.state == DatabaseState::Deleting {
                 tracing::warn!(%database, "a database was deleted, or never complete");
+            } else if before.database(database).is_none() {
+                tracing::warn!(%database, "a database was found whose name is lost");
             }
         }
         tracing::warn!(master = %self.options.name, "the recovery is complete; add masters now");

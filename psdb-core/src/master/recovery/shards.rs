@@ -15,8 +15,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::constraints;
 use super::placements::{Answers, birth_of};
+use super::{constraints, layouts};
 use crate::master::Core;
 use crate::master::service::{Answer, registration};
 use crate::metadata::{Command, Metadata, Survival};
@@ -116,6 +116,10 @@ impl Core {
             self.propose(&Command::RecoverShards(Box::new(survival)), timeout).await?;
             let (worker, lost) = (&request.worker.name, request.lost.join(", "));
             tracing::warn!(%worker, %lost, "shards continue from one worker; add workers now");
+        }
+        // No replica of these shards runs before the answer, so none has dropped documents yet.
+        for keep in layouts::to_keep(&self.group.state(), (request, &shards), answers) {
+            self.propose(&keep, timeout).await?;
         }
         Ok(RecoveryDecision::Granted(self.group.state().grant(shards)))
     }

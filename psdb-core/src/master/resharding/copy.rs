@@ -113,6 +113,7 @@ impl<'a> DocumentCopy<'a> {
         let (database, version) = (self.source.info.id, self.source.index_news.version);
         let expect = TransitStep::Expect {
             database: self.target.id,
+            source: database,
             definitions: self.target.indexes.clone(),
         };
         self.reconciler.step_on(&self.target.shards, &expect, STEP_TIMEOUT).await?;
@@ -188,8 +189,12 @@ impl<'a> DocumentCopy<'a> {
         let parts = try_join_all(self.target.shards.iter().map(ask)).await?;
 
         let [mut wanted, mut found] = [DatabaseTotals::empty(database); 2];
-        lanes.iter().for_each(|lane| wanted.include(&lane.totals));
-        parts.iter().for_each(|part| found.include(part));
+        for lane in lanes {
+            wanted.include(&lane.totals);
+        }
+        for part in &parts {
+            found.include(part);
+        }
         if found.documents != wanted.documents {
             let kind = if database.is_hidden() { "unique values" } else { "documents" };
             return Err(not_exact(&format!(

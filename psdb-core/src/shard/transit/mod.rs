@@ -49,8 +49,8 @@ const DONE: Response = Response::Changed { removed: 0 };
 /// What resharding has done to one database on this shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Transit {
-    /// Whether it began as the target of a resharding.
-    has_former_layout: bool,
+    /// The source, if it began as the target of a resharding.
+    source: Option<DatabaseId>,
     phase: Phase,
 }
 
@@ -160,7 +160,12 @@ impl Shard {
 
     /// Whether a database had other shards before.
     pub(crate) fn has_former_layout(&self, id: DatabaseId) -> bool {
-        self.databases.get(&id).is_some_and(|database| database.transit.has_former_layout)
+        self.databases.get(&id).is_some_and(|database| database.transit.source.is_some())
+    }
+
+    /// The source of each database that began as the target of a resharding.
+    pub(crate) fn sources(&self) -> Vec<(DatabaseId, DatabaseId)> {
+        self.databases.iter().filter_map(|(id, it)| Some((*id, it.transit.source?))).collect()
     }
 
     /// Whether any database waits here for its switch to other shards.
@@ -187,8 +192,8 @@ impl Shard {
             {
                 Ok(Response::Refused(has_ended()))
             }
-            TransitStep::Expect { database, definitions } => {
-                self.expect(trees, at, database, definitions)
+            TransitStep::Expect { database, source, definitions } => {
+                self.expect(trees, at, (database, source), definitions)
             }
             TransitStep::Receive { database, from, as_of, documents, deleted } => {
                 self.receive(trees, at, (database, from, as_of), documents, deleted)
@@ -258,7 +263,7 @@ impl Shard {
         &mut self,
         trees: &mut Store,
         at: Position,
-        id: DatabaseId,
+        (id, source): (DatabaseId, DatabaseId),
         definitions: Vec<IndexDefinition>,
     ) -> Result<Response, StateError> {
         if self.databases.contains_key(&id) {
@@ -268,7 +273,7 @@ impl Shard {
         self.keep_claims(trees, at, id)?;
         self.change_phases(id, &|phase| *phase = Phase::Arriving(BTreeMap::new()));
         self.change(id, |database| {
-            database.transit.has_former_layout = true;
+            database.transit.source = Some(source);
             Ok(DONE)
         })?;
         self.note_definitions(id);

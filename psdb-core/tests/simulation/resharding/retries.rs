@@ -99,8 +99,8 @@ impl Writes<'_> {
         };
 
         match write % 6 {
-            0 => drop(database.update_one(&book, &add(ADD)).await?),
-            1 => drop(database.update_one(&book, &add(ADD_WITH_CODE)).await?),
+            0 => _ = database.update_one(&book, &add(ADD)).await?,
+            1 => _ = database.update_one(&book, &add(ADD_WITH_CODE)).await?,
             2 => drop(database.insert_one(&new(write / 6)).await?),
             3 => drop(database.find_one_and_update("lambda d: 'is_book' in d", &add(ADD)).await?),
             4 => {
