@@ -66,7 +66,11 @@ fn is_change(message: &Message) -> bool {
             .is_ok_and(|envelope| envelope.request.has_request_id()),
         Service::Master => !matches!(
             frame::decode(&message.body),
-            Ok(MasterRequest::GetDatabase { .. } | MasterRequest::GetMap | MasterRequest::GetLevel)
+            Ok(MasterRequest::GetDatabase { .. }
+                | MasterRequest::GetLayouts { .. }
+                | MasterRequest::GetMap
+                | MasterRequest::GetFirstShards
+                | MasterRequest::GetLevel)
         ),
         Service::Raft => false,
     }
