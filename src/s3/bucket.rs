@@ -144,7 +144,7 @@ impl Bucket {
         self.store.list_with_delimiter(Some(&self.prefix)).await.map_err(explain)
     }
 
-    /// The present version of an object; `None` if there is none.
+    /// The present version of an object; `None` if the object does not exist.
     pub(super) async fn find(&self, name: &str) -> io::Result<Option<Version>> {
         match self.store.head(&self.key(name)).await {
             Ok(ObjectMeta { e_tag, size, .. }) => {

@@ -23,7 +23,7 @@ use super::http::{COMPLETE_IF, PIECE_BYTES};
 
 /// The limit of S3.
 const MAX_PARTS: usize = 10_000;
-/// After so many parts their size doubles: from 8 to 128 MiB, which makes 484 GiB.
+/// How many parts have one size before it doubles. From 8 to 128 MiB, that makes 484 GiB.
 const PARTS_OF_ONE_SIZE: usize = 2_000;
 /// The metadata of an object that has the id of its upload.
 const UPLOAD_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("psdb-upload"));

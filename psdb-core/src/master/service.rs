@@ -121,6 +121,8 @@ impl Core {
             MasterRequest::GetMap => {
                 Ok(MasterResponse::Map(metadata.announced_map(), self.master_addresses()))
             }
+
+            // Growth and resharding.
             MasterRequest::GetFirstShards => {
                 Ok(MasterResponse::ShardCount(metadata.first_shards()))
             }
@@ -139,6 +141,9 @@ impl Core {
             MasterRequest::GetResharding { name } => {
                 Ok(MasterResponse::Resharding(Box::pin(self.resharding(&metadata, &name)).await?))
             }
+            MasterRequest::GetLayouts { name } => Ok(self.layouts(&metadata, &name)?),
+
+            // The last backup.
             MasterRequest::NoteBackup { age } => {
                 self.require(Feature::LastBackup, timeout).await?;
                 let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
@@ -152,7 +157,7 @@ impl Core {
                     metadata.last_backup().map(age).map(Duration::from_millis),
                 ))
             }
-            MasterRequest::GetLayouts { name } => Ok(self.layouts(&metadata, &name)?),
+
             MasterRequest::Heartbeat(heartbeat) => {
                 let reply = self.heartbeat(metadata, heartbeat, timeout).await?;
                 Ok(MasterResponse::Heartbeat(reply))

@@ -192,12 +192,16 @@ impl Shard {
             {
                 Ok(Response::Refused(has_ended()))
             }
+
+            // The steps of the target.
             TransitStep::Expect { database, source, definitions } => {
                 self.expect(trees, at, (database, source), definitions)
             }
             TransitStep::Receive { database, from, as_of, documents, deleted } => {
                 self.receive(trees, at, (database, from, as_of), documents, deleted)
             }
+
+            // The steps of the source.
             TransitStep::Leave { database, .. } => {
                 self.change_phases(database, &|phase| {
                     if *phase == Phase::Serving {
@@ -211,6 +215,7 @@ impl Shard {
             }
             TransitStep::Fence { database, .. } => Ok(self.fence(at, database)),
             TransitStep::Depart { database, feed } => self.depart(trees, at, database, feed),
+
             TransitStep::KeepKeyHomes(shards) => {
                 self.key_homes = Some(shards);
                 trees.insert(TRANSITS, KEY_HOMES, &frame::encode(&shards))?;
