@@ -51,6 +51,21 @@ enum Record {
     LastBackup(Timestamp),
 }
 
+impl Record {
+    /// Where its kind stands in the stream, from 1.
+    fn place(&self) -> u8 {
+        match self {
+            Record::LeaseTime(_) => 1,
+            Record::Access(_) => 2,
+            Record::LostWorkers(_) => 3,
+            Record::Growth(_) => 4,
+            Record::AbortReasons(_) => 5,
+            Record::LastBackup(_) => 6,
+            Record::Header(_) | Record::Database(_) | Record::Worker(_) | Record::Lock(_) => 7,
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Header {
     settings: Option<Settings>,
@@ -112,8 +127,13 @@ pub(super) fn save(state: &Metadata, sink: &mut dyn Write) -> Result<(), StateEr
 
 pub(super) fn load(source: &mut dyn Read) -> Result<Metadata, StateError> {
     let mut state = Metadata::default();
+    let mut place = 0;
     let header = loop {
-        match read(source)? {
+        let record = read(source)?;
+        if record.place() <= std::mem::replace(&mut place, record.place()) {
+            return Err(damaged("its first frames are out of order"));
+        }
+        match record {
             Record::LeaseTime(time) => state.lease_time = Some(time),
             Record::Access(rules) => state.access = Arc::new(checked_access(rules)?),
             Record::LostWorkers(lost) => state.lost_workers = lost,

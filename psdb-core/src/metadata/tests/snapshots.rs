@@ -144,6 +144,17 @@ fn a_contradictory_state_is_an_error() {
     }
 }
 
+#[test]
+fn a_first_frame_that_comes_twice_is_an_error() {
+    let mut once = Vec::new();
+    Metadata { last_backup: Some(Timestamp(1)), ..metadata() }.save(&mut once).unwrap();
+    assert!(Metadata::load(&mut once.as_slice()).is_ok());
+
+    let first_frame = &once[..once.len() - saved().len()];
+    let twice = [first_frame, &once].concat();
+    assert!(Metadata::load(&mut twice.as_slice()).is_err());
+}
+
 proptest! {
     #[test]
     fn arbitrary_bytes_are_an_error(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
