@@ -75,6 +75,8 @@ impl Lease {
                 lease.begin(sharing).await;
                 return Ok(Ok(lease));
             }
+            // Without the right to remove it, each attempt would wait for the one before.
+            bucket.delete(&lease.key).await.map_err(explain)?;
             drop(lease);
 
             for ObjectMeta { location, e_tag, .. } in rivals {

@@ -112,7 +112,7 @@ async fn encrypted_backups_are_incremental_and_exact_also_after_pruning() {
 #[tokio::test]
 async fn a_url_without_its_disk_does_not_become_a_local_directory() {
     let cluster = with_films().await;
-    for url in [URL, "s3:/bucket/films"] {
+    for url in [URL, "s3:/bucket/films", " s3://bucket", "\"s3://bucket\"", "s3a://bucket"] {
         let refused = cluster.client().backup_to(url).await;
         assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{refused:?}");
     }
@@ -266,6 +266,8 @@ fn wrong_settings_are_named_and_credentials_are_not_shown() {
         ("s3://id:HIDDEN@bucket/films", vec![], "has the form"),
         ("s3://bucket/films?secret=HIDDEN", vec![], "has the form"),
         ("s3:/bucket/films", vec![], "has the form"),
+        ("\"s3://bucket/films\"", vec![], "has the form"),
+        ("s3a://bucket/films", vec![], "has the form"),
         ("s3://", vec![], "has the form"),
         ("s3://bucket/a/../b", vec![], "the prefix"),
     ] {

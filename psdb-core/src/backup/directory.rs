@@ -168,11 +168,12 @@ impl Reusable {
 }
 
 /// Returns whether the name of a directory of backups is meant as a URL of S3. Some libraries for
-/// paths turn its two slashes into one.
+/// paths turn its two slashes into one, and some files of variables keep quotes.
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn is_s3_url(directory: &Path) -> bool {
-    let start = directory.as_os_str().as_encoded_bytes().first_chunk::<4>();
-    start.is_some_and(|start| start.eq_ignore_ascii_case(b"s3:/"))
+    let name = directory.to_string_lossy().to_ascii_lowercase();
+    let name = name.trim_start_matches([' ', '\t', '"', '\'']);
+    ["s3:/", "s3a:/", "s3n:/"].iter().any(|scheme| name.starts_with(scheme))
 }
 
 /// Whether `blocks` are less than a quarter of a file.
