@@ -13,7 +13,8 @@ use super::service::{Answer, Loads, incomplete};
 use super::{Core, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, check_shard_count,
+    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, MigrationMark,
+    check_shard_count,
 };
 use crate::query::time_field::TimeUnit;
 use crate::sharding::RingSpec;
@@ -45,6 +46,12 @@ impl Core {
         {
             self.require(Feature::ExpiryUnits, timeout).await?;
         }
+        if let MasterRequest::Redefine { wanted, .. }
+        | MasterRequest::CreateDatabase { indexes: wanted, .. } = &request
+            && MigrationMark::among(wanted).is_some()
+        {
+            self.require(Feature::Migration, timeout).await?;
+        }
         let (id, command) = self.command_for(metadata, request)?;
         let response = self.propose_once(sender.write(id), &command, timeout).await?;
         let Response::Database(database) = response else {
@@ -71,7 +78,7 @@ impl Core {
             MasterRequest::CreateDatabase { request, name, indexes, shards, deny_full_scan } => {
                 IndexDefinition::check_count(indexes.len())?;
                 // A restore by a client of 0.1.1 would set expiry before it writes the documents.
-                if !indexes.iter().all(IndexDefinition::is_listed) {
+                if !indexes.iter().all(|it| it.is_listed() || it.migration().is_some()) {
                     return Err(needs_newer_client());
                 }
                 let indexes =
@@ -174,7 +181,7 @@ fn needs_newer_client() -> Error {
 /// The answer that lists these databases, except those that are being deleted.
 pub(super) fn list<'m>(records: impl Iterator<Item = &'m DatabaseRecord>) -> MasterResponse {
     let living = records.filter(|record| record.info.state != DatabaseState::Deleting);
-    MasterResponse::Databases(living.map(|record| record.info.clone()).collect())
+    MasterResponse::Databases(living.map(|record| record.info.without_migration()).collect())
 }
 
 /// The documents and bytes of every shard. Replicas differ only by the entries that some have not

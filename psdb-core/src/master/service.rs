@@ -122,7 +122,7 @@ impl Core {
                 Ok(MasterResponse::Map(metadata.announced_map(), self.master_addresses()))
             }
 
-            // Growth and resharding.
+            // Growth, resharding and migration.
             MasterRequest::GetFirstShards => {
                 Ok(MasterResponse::ShardCount(metadata.first_shards()))
             }
@@ -142,6 +142,9 @@ impl Core {
                 Ok(MasterResponse::Resharding(Box::pin(self.resharding(&metadata, &name)).await?))
             }
             MasterRequest::GetLayouts { name } => Ok(self.layouts(&metadata, &name)?),
+            MasterRequest::GetMigrationSize { name } => {
+                Ok(MasterResponse::MigrationSize(metadata.migration_size(&name)))
+            }
 
             // The last backup.
             MasterRequest::NoteBackup { age } => {

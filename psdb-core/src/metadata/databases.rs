@@ -21,6 +21,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::indexes::IndexNews;
+use super::migration::{check_accepts_writes, check_may_delete, check_not_clearing};
 use super::{Command, Metadata, Response, Settings, invalid, not_yet};
 use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, LayoutName};
 use crate::sorted::SortedSet;
@@ -122,6 +123,9 @@ impl Metadata {
             {
                 Err(being_created(name))
             }
+            Command::Redefine { database, wanted, .. } => {
+                self.database(database).map_or(Ok(()), |it| check_not_clearing(&it.info, wanted))
+            }
             _ => Ok(()),
         }
     }
@@ -174,6 +178,7 @@ impl Metadata {
             }
             DatabaseState::Ready | DatabaseState::Clearing => {}
         }
+        check_accepts_writes(&record.info.indexes)?;
 
         self.last_token += 1;
         let token = self.last_token;
@@ -203,6 +208,7 @@ impl Metadata {
         if id.is_some_and(|id| !self.has_had_id(name, id)) {
             return Err(Error::DatabaseNotFound { name: name.into() });
         }
+        check_may_delete(&record.info)?;
         record.info.state = DatabaseState::Deleting;
         record.pending_clear = None;
         Ok(Response::Database(self.put(record)))

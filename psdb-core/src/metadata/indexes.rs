@@ -21,7 +21,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::databases::being_created;
-use super::{Metadata, Response, invalid};
+use super::migration::check_redefinition;
+use super::{DatabaseRecord, Metadata, Response, invalid};
 use crate::protocol::{DatabaseState, IndexDefinition};
 use crate::types::{DatabaseId, Error, IndexName, Limits, Result};
 
@@ -44,7 +45,7 @@ impl IndexNews {
 impl Metadata {
     pub(super) fn create_index(&mut self, name: &str, index: IndexDefinition) -> Result<Response> {
         IndexDefinition::check_all(std::slice::from_ref(&index))?;
-        let mut record = self.named(name)?;
+        let record = self.named(name)?;
         check_changeable(name, record.info.state)?;
         let known: Vec<_> = record.info.indexes.iter().filter(|known| known.is_listed()).collect();
         let same = known.iter().find(|it| it.name == index.name || it.key_fields() == index.fields);
@@ -63,21 +64,19 @@ impl Metadata {
                 known.len()
             )));
         }
-        record.info.indexes.push(index);
-        record.index_news = record.index_news.changed();
-        Ok(Response::Database(self.put(record)))
+        let wanted = [&record.info.indexes[..], &[index]].concat();
+        self.define(record, wanted)
     }
 
     pub(super) fn drop_index(&mut self, name: &str, index: &IndexName) -> Result<Response> {
-        let mut record = self.named(name)?;
+        let record = self.named(name)?;
         check_changeable(name, record.info.state)?;
-        let before = record.info.indexes.len();
-        record.info.indexes.retain(|known| known.name != *index);
-        if record.info.indexes.len() == before {
+        let mut wanted = record.info.indexes.clone();
+        wanted.retain(|known| known.name != *index);
+        if wanted.len() == record.info.indexes.len() {
             return Err(Error::IndexNotFound { name: index.to_string() });
         }
-        record.index_news = record.index_news.changed();
-        Ok(Response::Database(self.put(record)))
+        self.define(record, wanted)
     }
 
     pub(super) fn redefine(
@@ -87,11 +86,20 @@ impl Metadata {
         wanted: Vec<IndexDefinition>,
     ) -> Result<Response> {
         IndexDefinition::check_all(&wanted)?;
-        let mut record = self.named(name)?;
+        let record = self.named(name)?;
         check_changeable(name, record.info.state)?;
         if record.info.indexes != known || wanted == known {
             return Ok(Response::Database(record.info));
         }
+        self.define(record, wanted)
+    }
+
+    fn define(
+        &mut self,
+        mut record: DatabaseRecord,
+        wanted: Vec<IndexDefinition>,
+    ) -> Result<Response> {
+        check_redefinition(&record.info, &wanted)?;
         record.info.indexes = wanted;
         record.index_news = record.index_news.changed();
         Ok(Response::Database(self.put(record)))

@@ -25,6 +25,7 @@
 //! - `moves`: moves of replicas, and workers that are drained and removed.
 //! - `shards`: the shard map, and the load of shards by the workers' reports.
 //! - `growth`: adding shards. `resharding`: moving a database to other shards.
+//! - `migration`: what is refused while a database moves to another cluster.
 //! - `locks`, `lock_command`: leases with fencing tokens.
 //! - `snapshot`: the state as bytes.
 //! - `lost_log`: how a single node continues after its log was lost.
@@ -55,6 +56,7 @@ mod lock_command;
 mod locks;
 mod lost_log;
 mod lost_workers;
+mod migration;
 mod missed_switches;
 mod moves;
 mod resharding;

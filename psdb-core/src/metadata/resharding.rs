@@ -20,6 +20,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::databases::check_shards;
+use super::migration::check_accepts_writes;
 use super::{DatabaseRecord, IndexNews, Metadata, Response, not_yet};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, Definition, FeedSettings, IndexDefinition, LayoutName, next_feed,
@@ -100,6 +101,7 @@ impl Metadata {
     }
 
     fn check_can_leave(&self, source: &DatabaseRecord) -> Result<()> {
+        check_accepts_writes(&source.info.indexes)?;
         let name = &source.info.name;
         let what = format!("resharding database '{name}'");
         let pending = source.info.indexes.iter().find_map(|it| it.pending_in(name));

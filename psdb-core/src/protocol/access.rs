@@ -106,7 +106,7 @@ impl Right {
         Ok(self)
     }
 
-    fn includes(&self, role: Role, database: Option<&str>) -> bool {
+    pub(crate) fn includes(&self, role: Role, database: Option<&str>) -> bool {
         let is_enough = match role {
             Role::Cluster => self.role == Role::Cluster,
             role => self.role != Role::Cluster && self.role >= role,
@@ -411,6 +411,7 @@ impl MasterRequest {
             MasterRequest::Reshard { name, .. } => (Operation::Reshard, name),
             MasterRequest::AbortResharding { name } => (Operation::AbortResharding, name),
             MasterRequest::GetResharding { name } => (Operation::GetResharding, name),
+            MasterRequest::GetMigrationSize { name } => (Operation::Migrate, name),
             MasterRequest::ListDatabases | MasterRequest::ListOwnDatabases => {
                 (Operation::ListDatabases, "")
             }
@@ -605,6 +606,7 @@ impl ShardRequest {
             }
             ShardRequest::FeedState { database } => (Operation::GetFeed, database),
             ShardRequest::Feed(request) => (Operation::Watch, &request.database),
+            ShardRequest::Migrate(batch) => (Operation::Migrate, &batch.database),
             ShardRequest::Indexes { database } | ShardRequest::IndexRoom { database } => {
                 (Operation::ListIndexes, database)
             }

@@ -117,6 +117,7 @@ calls! {
     GetResharding { name: String } -> super::Resharding { Resharding(state) => state }
     GetLayouts { name: String } -> (DatabaseInfo, Vec<super::FormerLayout>)
         { Layouts(info, former) => (info, former) }
+    GetMigrationSize { name: String } -> u64 { MigrationSize(databases) => databases }
 
     NoteBackup { age: Duration } -> () { Done => () }
     GetBackupAge {} -> Option<Duration> { BackupAge(age) => age }

@@ -1,4 +1,5 @@
-//! What can be defined for a database: indexes, unique indexes, rules, expiry and the feed.
+//! What can be defined for a database: indexes, unique indexes, rules, expiry, the feed, and the
+//! mark of a migration.
 //!
 //! All take one way: through the masters to the shards, with one version, and into checkpoints and
 //! backups. On that way each is an [`IndexDefinition`], because the released messages have that
@@ -10,7 +11,7 @@
 //! steps that set a constraint.
 
 use super::previous::definitions::without_marks;
-use super::{FeedSettings, IndexDefinition, IndexStatus};
+use super::{FeedSettings, IndexDefinition, IndexStatus, MigrationMark};
 use crate::codec::RESERVED_FIELDS;
 use crate::query::Predicate;
 use crate::query::time_field::TimeUnit;
@@ -57,6 +58,8 @@ pub enum Definition<'a> {
     },
     /// The feed of changes.
     Feed(FeedSettings),
+    /// The database migrates to another cluster, or from one.
+    Migration(MigrationMark<'a>),
 }
 
 /// The state of a new constraint while a client checks the older documents. Shards enforce it, but
@@ -82,6 +85,8 @@ pub enum DefinitionName<'a> {
     Expiry,
     /// The one feed.
     Feed,
+    /// The one migration.
+    Migration,
 }
 
 impl<'a> Definition<'a> {
@@ -95,6 +100,7 @@ impl<'a> Definition<'a> {
             Definition::Rule { name, .. } => DefinitionName::PendingRule(name),
             Definition::Expiry { .. } => DefinitionName::Expiry,
             Definition::Feed(_) => DefinitionName::Feed,
+            Definition::Migration(_) => DefinitionName::Migration,
         }
     }
 
@@ -102,7 +108,10 @@ impl<'a> Definition<'a> {
     pub fn pending(self) -> Option<Pending> {
         match self {
             Definition::Unique { pending, .. } | Definition::Rule { pending, .. } => pending,
-            Definition::Index { .. } | Definition::Expiry { .. } | Definition::Feed(_) => None,
+            Definition::Index { .. }
+            | Definition::Expiry { .. }
+            | Definition::Feed(_)
+            | Definition::Migration(_) => None,
         }
     }
 
@@ -186,6 +195,16 @@ impl IndexDefinition {
         if let Definition::Feed(settings) = self.meaning() { Some(settings) } else { None }
     }
 
+    /// The mark of a migration.
+    pub(crate) fn migration(&self) -> Option<MigrationMark<'_>> {
+        if let Definition::Migration(mark) = self.meaning() { Some(mark) } else { None }
+    }
+
+    /// Whether shards keep index entries for it.
+    pub(crate) fn has_entries(&self) -> bool {
+        self.is_listed() || self.expiry().is_some()
+    }
+
     /// Whether older documents may still break it.
     pub(crate) fn is_pending(&self) -> bool {
         self.meaning().pending().is_some()
@@ -264,6 +283,7 @@ impl IndexDefinition {
                 Predicate::checked(lambda).map(drop)
             }
             Definition::Expiry { path, age_millis, .. } => check_expiry(path, age_millis),
+            Definition::Migration(mark) => MigrationMark::check_address(mark.address),
             Definition::Feed(FeedSettings { age_millis, bytes, .. }) => {
                 if u128::from(age_millis) < Limits::FEED_AGE_MIN.as_millis()
                     || bytes < Limits::FEED_BYTES_MIN

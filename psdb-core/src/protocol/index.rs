@@ -135,7 +135,7 @@ impl IndexDefinition {
 
         for (position, index) in indexes.iter().enumerate() {
             let (name, fields) = (&index.name, index.key_fields());
-            if fields.is_empty() && index.rule().is_none() && index.feed().is_none() {
+            if fields.is_empty() && index.has_entries() {
                 return refuse(format!("index '{name}' has no fields"));
             }
             if fields.len() > Limits::INDEX_FIELDS {

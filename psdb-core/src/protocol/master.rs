@@ -515,6 +515,12 @@ pub enum MasterRequest {
     /// Asks a worker from which database each of its resharded ones was copied. Release 0.1.2
     /// cannot read it.
     SurveySources,
+    /// Returns how many databases are in the migration of one, also those that the user may not
+    /// see. From level 5 on.
+    GetMigrationSize {
+        /// The name of the database.
+        name: String,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -594,4 +600,6 @@ pub enum MasterResponse {
     BackupAge(Option<Duration>),
     /// The target and the source of reshardings.
     Sources(Vec<(DatabaseId, DatabaseId)>),
+    /// The answer to [`MasterRequest::GetMigrationSize`].
+    MigrationSize(u64),
 }

@@ -23,6 +23,7 @@ mod introduction;
 mod lock;
 mod lookup;
 mod master;
+mod migration;
 mod node_check;
 mod operation;
 mod owner;
@@ -73,6 +74,8 @@ pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,
 };
+pub(crate) use migration::migration_overtaken;
+pub use migration::{MigrationBatch, MigrationMark, MigrationPhase};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use node_check::NodeCheck;
 pub(crate) use node_check::{FilesCheck, ReplicaCheck};

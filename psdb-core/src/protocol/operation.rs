@@ -258,6 +258,9 @@ operations! {
     AbortResharding: Admin, Short, Administers;
     /// Shows how far it is.
     GetResharding: Read, Short, Reads;
+    /// Copies a database to another cluster, switches to the copy, or undoes that. It needs its
+    /// permission on both sides.
+    Migrate: Admin, Query, Administers;
 }
 
 impl Operation {

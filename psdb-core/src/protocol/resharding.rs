@@ -120,12 +120,14 @@ pub enum TransitRequest {
     Unsent(DatabaseId),
     /// Returns the totals of a database or of its claims, also while it is fenced; linearizable.
     Totals(DatabaseId),
+    /// Takes a checkpoint, if the shard has only one replica.
+    Checkpoint,
 }
 
 /// The answer to a [`TransitRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TransitResponse {
-    /// The step was applied.
+    /// The step was applied, or the checkpoint was taken.
     Done,
     /// See [`TransitRequest::Unsent`].
     Unsent(Unsent),

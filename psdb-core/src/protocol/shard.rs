@@ -308,6 +308,8 @@ pub enum ShardRequest {
     ReplicaLookups(Lookups),
     /// A part of a resharding, from the masters. It needs level 5.
     Transit(Box<super::TransitRequest>),
+    /// Changes the copy of a migration. It needs level 5.
+    Migrate(Box<super::MigrationBatch>),
 }
 
 impl ShardRequest {
@@ -353,6 +355,7 @@ impl ShardRequest {
                 commits.iter().map(Commit::size_bytes).sum()
             }
             ShardRequest::Pipeline { part, .. } => part.size_bytes(),
+            ShardRequest::Migrate(batch) => batch.size_bytes(),
             ShardRequest::Transaction(request) => match &**request {
                 TransactionRequest::Prepare { part, .. } => part.size_bytes(),
                 _ => 0,

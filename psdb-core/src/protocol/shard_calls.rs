@@ -188,6 +188,9 @@ calls! {
         -> (Vec<DocumentBlock>, Option<u64>)
         { ShardResponse::Blocks { blocks, cursor } => (blocks, cursor) }
 
+    Migrate { batch: Box<super::MigrationBatch> } = ShardRequest::Migrate(batch);
+        -> () { ShardResponse::DatabaseChanged { .. } => () }
+
     Hold { holder: u64, documents: Vec<Reads>, time: Duration, drains: bool }
         = TransactionRequest::Hold { holder, documents, time, drains };
         -> () { ShardResponse::Transaction(TransactionResponse::Done) => () }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Expiring, TransactionStep};
 use crate::protocol::{
-    Commit, Commits, Committed, FeedOrder, IndexDefinition, TransactionLock, TransitStep, WriteOp,
-    Written,
+    Commit, Commits, Committed, FeedOrder, IndexDefinition, MigrationBatch, TransactionLock,
+    TransitStep, WriteOp, Written,
 };
 use crate::types::{DatabaseId, DocumentId, Error, IndexName, Timestamp};
 
@@ -101,6 +101,8 @@ pub enum Command {
     },
     /// A step of a resharding. From level 5 on.
     Transit(Box<TransitStep>),
+    /// Changes the copy of a migration. From level 5 on.
+    Migrate(Box<MigrationBatch>),
 }
 
 impl Command {
@@ -115,6 +117,7 @@ impl Command {
             Command::Commit(all) => all.commits.iter().any(Commit::grows),
             Command::FillIndex { .. } => true,
             Command::Transit(step) => matches!(**step, TransitStep::Receive { .. }),
+            Command::Migrate(batch) => batch.size_bytes() > 0,
             // The leader checks the disk before a vote, and nothing may be refused after it.
             Command::Transaction(_)
             | Command::Expire { .. }
@@ -143,6 +146,7 @@ impl Command {
                 TransactionStep::Prepare { part, .. } => part.size_bytes(),
                 _ => 0,
             },
+            Command::Migrate(batch) => batch.size_bytes(),
             Command::Transit(step) => match &**step {
                 TransitStep::Receive { documents, .. } => {
                     documents.iter().map(bytes::Bytes::len).sum()

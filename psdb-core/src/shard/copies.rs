@@ -64,6 +64,11 @@ impl Command {
             Command::Expire { database, documents: Expiring::Among(ids), .. } => {
                 Some((*database, Touched::stored(ids.len() as u64)))
             }
+            Command::Migrate(batch) => {
+                let new = (batch.documents.len() + batch.claims.len()) as u64;
+                let stored = batch.deleted.len() as u64;
+                Some((batch.database, Touched { all: new + stored, stored }))
+            }
             Command::Transit(step) => match &**step {
                 crate::protocol::TransitStep::Receive { database, documents, deleted, .. } => {
                     let (new, stored) = (documents.len() as u64, deleted.len() as u64);

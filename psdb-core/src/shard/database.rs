@@ -98,6 +98,8 @@ pub(super) struct Database {
     pub(super) totals: Totals,
     pub(super) feed: Option<Feed>,
     pub(super) transit: Transit,
+    /// The mark of its migration.
+    pub(super) migration: Option<Arc<IndexDefinition>>,
 }
 
 impl Database {
@@ -108,6 +110,7 @@ impl Database {
         level: u32,
     ) -> Result<Database> {
         IndexDefinition::check_all(&definitions)?;
+        let migration = migration_among(&definitions);
         let (rules, definitions) = rules::split(definitions);
         let mut database = Database {
             id,
@@ -121,6 +124,7 @@ impl Database {
             totals: Totals::default(),
             feed: None,
             transit: Transit::default(),
+            migration,
         };
 
         for definition in definitions {
@@ -149,13 +153,14 @@ impl Database {
             stored.indexes.iter().map(|index| index.definition.clone()).collect();
         IndexDefinition::check_all(&definitions).map_err(|error| error.to_string())?;
 
-        let indexes = stored.indexes.into_iter().filter(|index| index.definition.rule().is_none());
+        let indexes = stored.indexes.into_iter().filter(|index| index.definition.has_entries());
         let StoredDatabase { indexes_version, next_index, cleared, totals, .. } = stored;
         Ok(Database {
             id,
             documents_tree: documents_tree(id),
             indexes: indexes.map(|index| Index::from_stored(id, index)).collect(),
             unique: UniqueKey::all(&mut definitions.iter()),
+            migration: migration_among(&definitions),
             rules: rules::split(definitions).0,
             indexes_version,
             next_index,
@@ -168,11 +173,11 @@ impl Database {
 
     /// Its stored form.
     pub(super) fn to_stored(&self) -> StoredDatabase {
-        let rules = self.rules.iter().map(|rule| StoredIndex::of_rule(rule.definition.clone()));
+        let others = self.checks().cloned().map(StoredIndex::without_entries);
         StoredDatabase {
             indexes_version: self.indexes_version,
             next_index: self.next_index,
-            indexes: self.indexes.iter().map(Index::to_stored).chain(rules).collect(),
+            indexes: self.indexes.iter().map(Index::to_stored).chain(others).collect(),
             cleared: self.cleared,
             totals: self.totals,
         }
@@ -186,20 +191,23 @@ impl Database {
         self.indexes.iter().map(|index| index.definition.as_ref())
     }
 
-    /// The definitions of its rules and its feed.
+    /// The definitions that may refuse a write and have no entries: its rules, and its migration.
+    fn checks(&self) -> impl Iterator<Item = &IndexDefinition> {
+        self.rules.iter().map(|rule| &rule.definition).chain(self.migration.as_deref())
+    }
+
+    /// The definitions of its rules, its migration and its feed.
     pub(super) fn without_entries(&self) -> impl Iterator<Item = IndexDefinition> {
         let feed = self.feed.as_ref().map(|feed| Definition::Feed(feed.settings).into());
-        self.rules.iter().map(|rule| rule.definition.clone()).chain(feed)
+        self.checks().cloned().chain(feed)
     }
 
     /// Whether it has exactly these indexes and constraints.
     pub(super) fn is_defined_by(&self, definitions: &[IndexDefinition]) -> bool {
-        let (rules, indexes): (Vec<_>, Vec<_>) = definitions
-            .iter()
-            .filter(|it| it.feed().is_none())
-            .partition(|definition| definition.rule().is_some());
-        self.definitions().eq(indexes)
+        let rules = definitions.iter().filter(|it| it.rule().is_some());
+        self.definitions().eq(definitions.iter().filter(|it| it.has_entries()))
             && self.rules.iter().map(|rule| &rule.definition).eq(rules)
+            && self.migration == migration_among(definitions)
             && self.feed.as_ref().map(|feed| feed.settings)
                 == definitions.iter().find_map(IndexDefinition::feed)
     }
@@ -277,19 +285,28 @@ impl Database {
         }
 
         let removed = self.stats().documents;
-        self.drop_trees(trees)?;
-        for index in &mut self.indexes {
-            // There are no documents, so the index is complete.
-            index.reset(Coverage::Ready);
-        }
+        self.drop_documents(trees)?;
         self.cleared = Some(Cleared { token, removed });
-        self.totals = Totals::default();
         if let Some(feed) = &mut self.feed {
             let mut record = NewRecords::default();
             feed.add(&mut record, &Origin::local(Cause::Clear(token), at), &[]);
             feed.store(trees, &mut record, at)?;
         }
         Ok(removed)
+    }
+
+    /// Removes all documents. The feed does not learn of it.
+    pub(super) fn drop_documents(
+        &mut self,
+        trees: &mut Store,
+    ) -> std::result::Result<(), StateError> {
+        self.drop_trees(trees)?;
+        for index in &mut self.indexes {
+            // There are no documents, so the index is complete.
+            index.reset(Coverage::Ready);
+        }
+        self.totals = Totals::default();
+        Ok(())
     }
 
     /// Drops the trees of all documents and all index entries. Their pages are freed gradually.
@@ -308,8 +325,8 @@ impl Database {
         for index in &self.indexes {
             index.hash_into(hasher);
         }
-        for rule in &*self.rules {
-            hash_definition(&rule.definition, hasher);
+        for definition in self.checks() {
+            hash_definition(definition, hasher);
         }
         hasher.number(u64::from(self.cleared.is_some()));
         hasher.number(self.cleared.map_or(0, |last| last.token));
@@ -348,4 +365,9 @@ impl Database {
         }
         Ok(())
     }
+}
+
+/// The definition of a migration among these.
+pub(super) fn migration_among(definitions: &[IndexDefinition]) -> Option<Arc<IndexDefinition>> {
+    definitions.iter().find(|it| it.migration().is_some()).cloned().map(Arc::new)
 }

@@ -107,8 +107,10 @@ impl Due<'_> {
 }
 
 impl Database {
-    /// `None` if it has no expiry, or the age is longer than the time since 1970.
+    /// `None` if it has no expiry, the age is longer than the time since 1970, or it refuses
+    /// writes.
     fn due(&self, now: Timestamp) -> Option<Due<'_>> {
+        self.check_accepts_writes().ok()?;
         self.indexes.iter().find_map(|index| {
             let (_, age_millis) = index.definition.expiry()?;
             Some(Due { index, last: Timestamp(now.0.checked_sub(age_millis.unwrap_or(0))?) })

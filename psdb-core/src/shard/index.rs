@@ -95,8 +95,8 @@ pub(super) struct StoredIndex {
 }
 
 impl StoredIndex {
-    /// A rule is stored as an index without a tree.
-    pub(super) fn of_rule(definition: IndexDefinition) -> StoredIndex {
+    /// A rule or a migration is stored as an index without a tree.
+    pub(super) fn without_entries(definition: IndexDefinition) -> StoredIndex {
         let coverage = Coverage::Ready;
         StoredIndex { number: 0, definition, coverage, documents: 0, cuts: 0, entries: 0 }
     }

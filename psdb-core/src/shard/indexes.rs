@@ -20,7 +20,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::database::Database;
+use super::database::{Database, migration_among};
 use super::document_scan::visit_documents;
 use super::entry_changes::EntryChanges;
 use super::index::{Coverage, Index};
@@ -65,6 +65,7 @@ impl Database {
         if let Some(feed) = self.feed.as_mut().filter(|_| Feature::FeedCuts.exists_at(level)) {
             feed.cut_oldest(trees, at.time)?;
         }
+        self.migration = migration_among(&definitions);
         let (rules, definitions) = rules::split(definitions);
         self.rules = rules;
         self.unique = UniqueKey::all(&mut definitions.iter());
@@ -192,7 +193,7 @@ impl Database {
         self.apply_index_changes(trees, &mut changes)
     }
 
-    /// The state of each index, in the order of their definitions, then the rules and the feed.
+    /// The state of each index, in the order of their definitions, then those without entries.
     pub(super) fn index_statuses(&self) -> Vec<IndexStatus> {
         let documents = self.totals.documents;
         let status = |index: &Index| IndexStatus {

@@ -27,7 +27,8 @@
 //!   `_id`.
 //! - `copies`: how many pages a change of documents copies.
 //! - `transactions`: votes, locks and the test for conflicts.
-//! - `transit`: a database that moves to other shards.
+//! - `transit`: a database that moves to other shards. `migration`: one that moves to another
+//!   cluster.
 //! - `unique`: the values that documents claim, and the hidden databases with the claims.
 //! - `editor`, `unset`: the mutation that an edit leads to. They run before an entry is proposed.
 //! - `view`: reading. `document_scan`: reading every document.
@@ -59,6 +60,7 @@ mod indexes;
 mod just_deleted;
 mod known_constraints;
 mod lost_log;
+mod migration;
 mod persistence;
 mod rules;
 mod runs;
@@ -347,7 +349,7 @@ impl Shard {
         Commits { database, commits, memo }: Commits,
         bodies: Bodies,
     ) -> Result<Response, StateError> {
-        if let Err(refusal) = self.check_serves(database) {
+        if let Err(refusal) = self.check_serves(database).and(self.check_accepts_writes(database)) {
             return Ok(Response::Refused(refusal));
         }
         if let Some(lock) = self.lock_against(trees, position, (database, &commits), bodies)? {
@@ -528,6 +530,7 @@ impl StateMachine for Shard {
         let response = match command {
             Command::Transaction(step) => self.step(trees, position, *step),
             Command::Transit(step) => self.transit_step(trees, position, *step),
+            Command::Migrate(batch) => self.migrate(trees, position, *batch),
             Command::Open { database, indexes } => Ok(self.open_database(database, indexes)),
             Command::Clear { database, token } => self.clear(trees, position, database, token),
             Command::Close { database } => self.close(trees, database),

@@ -43,7 +43,7 @@ impl Rule {
 /// The rules among these definitions, and the definitions that have entries.
 pub(super) fn split(mut definitions: Vec<IndexDefinition>) -> (Arc<[Rule]>, Vec<IndexDefinition>) {
     let rules = Rule::all(&definitions);
-    definitions.retain(|definition| definition.rule().is_none() && definition.feed().is_none());
+    definitions.retain(IndexDefinition::has_entries);
     (rules, definitions)
 }
 

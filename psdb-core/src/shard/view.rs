@@ -103,6 +103,11 @@ impl ShardView {
         self.0.databases.get(&id).is_some_and(|database| database.transit.has_left())
     }
 
+    /// Whether a database is open, and no migration makes it refuse writes.
+    pub(crate) fn accepts_writes(&self, id: DatabaseId) -> bool {
+        self.0.databases.get(&id).is_some_and(|it| it.check_accepts_writes().is_ok())
+    }
+
     /// As [`ShardView::database`], for the request of a client. A resharding may refuse it.
     pub(crate) fn served(&self, id: DatabaseId) -> Result<DatabaseView> {
         let view = self.database(id)?;

@@ -306,6 +306,10 @@ impl Core {
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
+            ShardRequest::Migrate(batch) => {
+                Box::pin(replica.require(Feature::Migration, timeout)).await?;
+                database_changed(replica, &Command::Migrate(batch), timeout).await
+            }
             ShardRequest::Transit(request) => {
                 let response = Box::pin(self.transit(replica, *request, timeout)).await?;
                 Ok(ShardResponse::Transit(Box::new(response)))

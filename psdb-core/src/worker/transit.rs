@@ -40,6 +40,11 @@ impl Core {
                 let read = move || state.unsent(database, applied);
                 TransitResponse::Unsent(self.env.blocking(read).await?)
             }
+            TransitRequest::Checkpoint => {
+                replica.read_barrier(timeout).await?;
+                replica.checkpoint_if_alone().await?;
+                TransitResponse::Done
+            }
             TransitRequest::Totals(database) => {
                 replica.read_barrier(timeout).await?;
                 TransitResponse::Totals(replica.whole_state()?.database(database)?.totals())

@@ -154,6 +154,7 @@ fn describe(request: &ShardRequest, record: &mut AuditRecord) -> Option<Database
     {
         let verb = match operation {
             Operation::Restore => "Restore documents into",
+            Operation::Migrate => "Migrate documents into",
             Operation::SetRule => "SetRule check the documents of",
             _ => role.as_str(),
         };

@@ -136,6 +136,7 @@ fn definition(name: &IndexName) -> String {
         }
         DefinitionName::Expiry => "expiry".into(),
         DefinitionName::Feed => "feed".into(),
+        DefinitionName::Migration => "migration".into(),
     }
 }
 

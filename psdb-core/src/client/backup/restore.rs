@@ -28,7 +28,7 @@ use futures_util::future::{join, try_join_all};
 use super::save::{BackupProgress, Report};
 use super::saved_tokens;
 use super::saved_users::{self, UsersLeftOut};
-use super::snapshot::ShardSnapshot;
+use super::snapshot::totals_of;
 use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
 use crate::backup::{self, Manifest, SavedBackup, SavedBlock, SavedDatabase};
 use crate::client::database::shard_of;
@@ -304,7 +304,7 @@ impl Restore {
                     Definition::Unique { .. } | Definition::Rule { .. } => {
                         database.establish(wanted).await?;
                     }
-                    Definition::Index { .. } => {}
+                    Definition::Index { .. } | Definition::Migration(_) => {}
                 }
             }
         }
@@ -520,22 +520,8 @@ impl Restore {
     async fn check(&self, saved: &SavedDatabase) -> Result<()> {
         let router = &self.client.router;
         let route = router.route(&saved.name, router.deadline(self.client.timeout)).await?;
-        let databases = [route.info.id];
-        let take = |shard: &ShardId| {
-            ShardSnapshot::take(
-                router,
-                self.client.timeout,
-                (*shard, None),
-                databases.to_vec(),
-                Vec::new(),
-            )
-        };
-        let mut found = DatabaseTotals::empty(saved.totals.database);
-        for snapshot in try_join_all(route.info.shards.iter().map(take)).await? {
-            snapshot.totals.iter().for_each(|totals| found.include(totals));
-        }
-
-        if found == saved.totals {
+        let found = totals_of(&self.client, &route.info, None).await?;
+        if found == (DatabaseTotals { database: found.database, ..saved.totals }) {
             return Ok(());
         }
         Err(Error::NotReady {

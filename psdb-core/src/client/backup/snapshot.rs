@@ -5,11 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+
+use crate::client::Client;
 use crate::client::cluster_snapshot::ClusterSnapshot;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::router::Router;
 use crate::protocol::shard_calls::{self, ShardCall as _};
-use crate::protocol::{DatabaseTotals, DocumentBlock, ShardResponse};
+use crate::protocol::{DatabaseInfo, DatabaseTotals, DocumentBlock, ShardResponse};
 use crate::types::{Address, DatabaseId, Result, ShardId};
 
 /// Some databases of one shard at one moment. Dropping it ends it on the shard, too.
@@ -99,4 +102,21 @@ impl ShardSnapshot {
         }
         Ok(Some(blocks))
     }
+}
+
+/// The totals of a database: in a consistent snapshot, or else as each shard has it now.
+pub(crate) async fn totals_of(
+    client: &Client,
+    info: &DatabaseInfo,
+    cluster_snapshot: Option<&ClusterSnapshot>,
+) -> Result<DatabaseTotals> {
+    let take = |shard: &ShardId| {
+        let place = (*shard, cluster_snapshot);
+        ShardSnapshot::take(&client.router, client.timeout, place, vec![info.id], Vec::new())
+    };
+    let mut sum = DatabaseTotals::empty(info.id);
+    for snapshot in try_join_all(info.shards.iter().map(take)).await? {
+        snapshot.totals.iter().for_each(|totals| sum.include(totals));
+    }
+    Ok(sum)
 }

@@ -10,14 +10,19 @@
 //! | rule | `·rule NAME` | `··rule LAMBDA` |
 //! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` and `··seconds` |
 //! | feed | `·feed` | `··feed ID MILLISECONDS BYTES SHARDS` |
+//! | migration | `·migration` | `··migration PHASE NUMBER TURN PEER ALL FEED`, `··to ADDRESS`, `··after TOKEN`, `··feed ` |
 //!
 //! A pending constraint also has the mark `··pending ATTEMPT`, and then `··ordinary` if its index
 //! existed before. A pending rule is called `·new rule NAME`.
+//! The empty last mark of a migration keeps clients of 0.1.2 from listing it as an index.
 //!
 //! Invariant: a definition has one form. Any other reads as a definition that is written
 //! differently, and `IndexDefinition::checked` refuses it for that.
 
-use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition, Pending};
+use crate::protocol::{
+    Definition, DefinitionName, FeedSettings, IndexDefinition, MigrationMark, MigrationPhase,
+    Pending,
+};
 use crate::query::time_field::TimeUnit;
 use crate::types::IndexName;
 
@@ -29,6 +34,9 @@ const EXPIRY: &str = "\0\0expiry";
 const AGE: &str = "\0\0age ";
 const SECONDS: &str = "\0\0seconds";
 const FEED: &str = "\0\0feed ";
+const MIGRATION: &str = "\0\0migration ";
+const TARGET: &str = "\0\0to ";
+const TOKEN: &str = "\0\0after ";
 const PENDING: &str = "\0\0pending ";
 const WAS_ORDINARY: &str = "\0\0ordinary";
 
@@ -36,6 +44,7 @@ const RULE_NAME: &str = "\0rule ";
 const PENDING_RULE_NAME: &str = "\0new rule ";
 const EXPIRY_NAME: &str = "\0expiry";
 const FEED_NAME: &str = "\0feed";
+const MIGRATION_NAME: &str = "\0migration";
 
 /// The entries of `fields` before the first mark.
 pub(crate) fn without_marks(fields: &[String]) -> &[String] {
@@ -47,6 +56,7 @@ impl<'a> From<&'a IndexName> for DefinitionName<'a> {
         match name.as_str() {
             EXPIRY_NAME => DefinitionName::Expiry,
             FEED_NAME => DefinitionName::Feed,
+            MIGRATION_NAME => DefinitionName::Migration,
             name if let Some(rule) = name.strip_prefix(RULE_NAME) => DefinitionName::Rule(rule),
             name if let Some(rule) = name.strip_prefix(PENDING_RULE_NAME) => {
                 DefinitionName::PendingRule(rule)
@@ -64,6 +74,7 @@ impl From<DefinitionName<'_>> for IndexName {
             DefinitionName::PendingRule(name) => format!("{PENDING_RULE_NAME}{name}").into(),
             DefinitionName::Expiry => EXPIRY_NAME.into(),
             DefinitionName::Feed => FEED_NAME.into(),
+            DefinitionName::Migration => MIGRATION_NAME.into(),
         }
     }
 }
@@ -94,6 +105,9 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
                 .and(fields.first())
                 .map(|path| Definition::Expiry { path, age_millis: number(AGE), unit }),
             DefinitionName::Feed => mark(FEED).and_then(feed_settings).map(Definition::Feed),
+            DefinitionName::Migration => {
+                migration_mark([MIGRATION, TARGET, TOKEN].map(mark)).map(Definition::Migration)
+            }
         };
         defined.unwrap_or(Definition::Index { name, fields })
     }
@@ -103,6 +117,22 @@ fn feed_settings(text: &str) -> Option<FeedSettings> {
     let mut numbers = text.split(' ');
     let mut next = || numbers.next()?.parse().ok();
     Some(FeedSettings { id: next()?, age_millis: next()?, bytes: next()?, shards: next()? })
+}
+
+fn migration_mark([state, address, token]: [Option<&str>; 3]) -> Option<MigrationMark<'_>> {
+    let (phase, numbers) = state?.split_once(' ')?;
+    let mut numbers = numbers.split(' ');
+    let mut next = || numbers.next()?.parse::<u64>().ok();
+    Some(MigrationMark {
+        phase: MigrationPhase::ALL.into_iter().find(|known| known.as_str() == phase)?,
+        number: next()?,
+        turn: next()?,
+        peer: next()?,
+        takes_all: next()? == 1,
+        owns_feed: next()? == 1,
+        address: address?,
+        token: token?,
+    })
 }
 
 impl From<Definition<'_>> for IndexDefinition {
@@ -123,6 +153,17 @@ impl From<Definition<'_>> for IndexDefinition {
             }
             Definition::Feed(FeedSettings { id, age_millis, bytes, shards }) => {
                 carried.push(format!("{FEED}{id} {age_millis} {bytes} {shards}"));
+            }
+            Definition::Migration(mark) => {
+                let MigrationMark { number, turn, peer, address, token, .. } = mark;
+                let phase = mark.phase.as_str();
+                let [all, feed] = [mark.takes_all, mark.owns_feed].map(u8::from);
+                carried.extend([
+                    format!("{MIGRATION}{phase} {number} {turn} {peer} {all} {feed}"),
+                    format!("{TARGET}{address}"),
+                    format!("{TOKEN}{token}"),
+                    FEED.into(),
+                ]);
             }
         }
         if let Some(Pending { attempt, was_ordinary }) = definition.pending() {
@@ -149,6 +190,18 @@ mod tests {
         let (name, fields, lambda) = ("n", &["a".to_owned()][..], "lambda d: d['a']");
         let pending = |was_ordinary| Some(Pending { attempt: 7, was_ordinary });
         let feed = FeedSettings { id: 1, age_millis: 2000, bytes: 3000, shards: 4 };
+        let migration = MigrationMark {
+            phase: MigrationPhase::Moved,
+            number: 1,
+            turn: 2,
+            peer: 3,
+            takes_all: true,
+            owns_feed: false,
+            address: "psdb://a:1",
+            token: "",
+        };
+        let marks =
+            ["\0\0migration moved 1 2 3 1 0", "\0\0to psdb://a:1", "\0\0after ", "\0\0feed "];
 
         for (definition, form) in [
             // Indexes keep their names.
@@ -193,6 +246,7 @@ mod tests {
                 carried("\0expiry", &["a", "\0\0expiry", "\0\0seconds"]),
             ),
             (Definition::Feed(feed), carried("\0feed", &["\0\0feed 1 2000 3000 4"])),
+            (Definition::Migration(migration), carried("\0migration", &marks)),
         ] {
             assert_eq!(IndexDefinition::from(definition), form);
             assert_eq!(form.meaning(), definition);
@@ -214,6 +268,7 @@ mod tests {
             ("a", &["\0\0rule lambda d: d['a']"]),
             ("a", &["a", "\0\0expiry"]),
             ("\0rule a", &["a"]),
+            ("\0migration", &["\0\0migration moved 1 2 3 1 0"]),
             ("\0rule ", &["\0\0rule lambda d: d['a']"]),
             ("\0new rule a", &["\0\0rule lambda d: d['a']"]),
             ("\0expiry", &["a", "\0\0expiry", "\0\0age -1"]),

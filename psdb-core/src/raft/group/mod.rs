@@ -531,6 +531,14 @@ impl<S: StateMachine> Group<S> {
         self.0.snapshot().await
     }
 
+    /// Makes the present state outlast the loss of the log, if no other replica could restore that.
+    pub(crate) async fn checkpoint_if_alone(&self) -> Result<()> {
+        if self.status().voters.len() > 1 {
+            return Ok(());
+        }
+        self.0.applier.checkpoint_again(1).await.map_err(|error| error.to_public())
+    }
+
     /// Takes a checkpoint if the entry at `index` has to stay in the log without one. An entry that
     /// is only kept for followers goes with a later checkpoint.
     pub(crate) async fn snapshot_to_purge(&self, index: u64) -> Result<()> {

@@ -68,7 +68,9 @@ impl Model {
             Command::Expire { .. } | Command::TrimFeeds { .. } | Command::LogWasLost { .. } => {
                 unreachable!("no database of the model has expiry or a feed")
             }
-            Command::Transit(_) => unreachable!("the tests of clusters reshard databases"),
+            Command::Transit(_) | Command::Migrate(_) => {
+                unreachable!("the tests of clusters move databases")
+            }
             Command::Commit(_) => unreachable!("a write is applied as commits, so it tests them"),
         }
     }

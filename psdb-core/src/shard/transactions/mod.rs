@@ -230,10 +230,15 @@ impl Shard {
         // This no is final, so that no other message of the request gets a yes after the fence.
         let read = seen.reads.iter().map(|it| it.database);
         let mut databases = read.chain(writes.iter().map(|it| it.database));
-        match databases.try_for_each(|database| self.check_serves(database)) {
+        match databases.clone().try_for_each(|database| self.check_serves(database)) {
             Ok(()) => {}
             Err(left) if left.is_resharded() => return Ok(Response::Refused(left)),
             Err(_) => return Ok(no("one of its databases is switching to other shards")),
+        }
+        if let Err(refusal) = databases.try_for_each(|it| self.check_accepts_writes(it))
+            && !is_planted(PlantedBug::MovedSourceVotes)
+        {
+            return Ok(Response::Refused(refusal));
         }
 
         // Test the reads against what the leader could not see.

@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use super::database::{Database, Effect, Totals};
 use super::feed::Origin;
 use super::persistence::damaged;
-use super::write::Bodies;
+use super::write::{Bodies, WriteContext};
 use super::{Response, Shard};
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{Cause, FeedSettings, IndexDefinition, LEFT_VERSION, Scanned, TransitStep};
@@ -39,12 +39,13 @@ use crate::raft::{Position, StateError};
 use crate::storage::{Snapshot, Store};
 use crate::types::{
     DatabaseId, DocumentId, Error, LogIndex, PlantedBug, Result, ShardId, is_planted,
+    validate_document_id,
 };
 
 const TRANSITS: &[u8] = b"transits";
 /// The key in that tree for the first number of shards of a cluster that has grown.
 const KEY_HOMES: &[u8] = b"key homes";
-const DONE: Response = Response::Changed { removed: 0 };
+pub(super) const DONE: Response = Response::Changed { removed: 0 };
 
 /// What resharding has done to one database on this shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,7 +128,38 @@ fn unsent_tree(id: DatabaseId) -> Vec<u8> {
     format!("unsent/{:016x}", id.0).into_bytes()
 }
 
+/// Documents as another database has them; `None` for one that it lacks.
+pub(super) type Copies = Vec<(DocumentId, Option<EncodedDocument>)>;
+
+/// Checks the documents of a batch.
+pub(super) fn read_copies(documents: Vec<Bytes>, deleted: Vec<DocumentId>) -> Result<Copies> {
+    let stored = documents.into_iter().map(|bytes| {
+        let document = EncodedDocument::from_bytes(bytes)?;
+        Ok((document.metadata()?.id, Some(document)))
+    });
+    let copies: Copies =
+        stored.chain(deleted.into_iter().map(|id| Ok((id, None)))).collect::<Result<_>>()?;
+    copies.iter().try_for_each(|(id, _)| validate_document_id(id.as_str()))?;
+    Ok(copies)
+}
+
 impl Database {
+    /// Stores documents as they are. Rules and unique indexes are not checked: they hold in the
+    /// source, and between two batches they need not hold here.
+    pub(super) fn store_copies(
+        &mut self,
+        context: &mut WriteContext<'_>,
+        copies: Copies,
+    ) -> Result<(), StateError> {
+        let origin = Origin::local(Cause::Write, context.position);
+        let mut changes = self.new_index_changes();
+        for (id, after) in copies {
+            let effect = Effect { before: self.get(context.trees, &id)?, id, after };
+            self.store_all(context, (&[effect], &origin), &mut changes)?;
+        }
+        self.end_writes(context, &mut changes)
+    }
+
     /// Notes the documents that these effects change, if the database is leaving.
     pub(super) fn note_unsent(
         &self,
@@ -285,8 +317,6 @@ impl Shard {
         Ok(response)
     }
 
-    /// Rules and unique indexes are not checked: they hold in the source, and between two batches
-    /// they need not hold here.
     fn receive(
         &mut self,
         trees: &mut Store,
@@ -295,12 +325,8 @@ impl Shard {
         documents: Vec<Bytes>,
         deleted: Vec<DocumentId>,
     ) -> Result<Response, StateError> {
-        let with_id = |bytes| {
-            let document = EncodedDocument::from_bytes(bytes)?;
-            Ok((document.metadata()?.id, Some(document)))
-        };
-        let documents = match documents.into_iter().map(with_id).collect::<Result<Vec<_>>>() {
-            Ok(documents) => documents,
+        let copies = match read_copies(documents, deleted) {
+            Ok(copies) => copies,
             Err(invalid) => return Ok(Response::Refused(invalid)),
         };
 
@@ -313,15 +339,7 @@ impl Shard {
                 return Ok(Response::Refused(Error::conflict("a later batch has arrived")));
             }
             *last = as_of;
-
-            let (origin, mut changes) =
-                (Origin::local(Cause::Write, at), database.new_index_changes());
-            for (id, after) in documents.into_iter().chain(deleted.into_iter().map(|id| (id, None)))
-            {
-                let effect = Effect { before: database.get(context.trees, &id)?, id, after };
-                database.store_all(context, (&[effect], &origin), &mut changes)?;
-            }
-            database.end_writes(context, &mut changes)?;
+            database.store_copies(context, copies)?;
             Ok(DONE)
         });
         Ok(received?.unwrap_or_else(Response::Refused))
@@ -382,10 +400,12 @@ impl Shard {
         {
             return Ok(Response::PutOff(lock));
         }
+        // A shard that has lost its page file lacks it.
+        self.open_database(id, Vec::new());
         let response = self.change(id, |database| {
             database.drop_trees(trees)?;
             database.indexes.clear();
-            (database.rules, database.unique) = Default::default();
+            (database.rules, database.unique, database.migration) = Default::default();
             (database.totals, database.indexes_version) = (Totals::default(), LEFT_VERSION);
             database.transit.phase = Phase::Left;
 

@@ -92,6 +92,10 @@ impl Recovery {
         let (mut after, mut removed) = (None::<DocumentId>, 0);
         loop {
             let state = replica.whole_state().ok()?;
+            // In the copy of a migration, a claim may arrive before its owner.
+            if !state.accepts_writes(database) {
+                return None;
+            }
             let unique = state.served(database).ok()?.unique();
             let all = state.database(database.hidden()).ok()?;
             let most = crate::worker::many::documents_per_entry(replica, database.hidden(), BATCH);

@@ -62,6 +62,8 @@ pub enum Feature {
     Resharding,
     /// The masters remember the last backup.
     LastBackup,
+    /// A database can migrate to another cluster.
+    Migration,
 }
 
 impl Feature {
@@ -91,7 +93,8 @@ impl Feature {
             | Feature::ReplicaLookups
             | Feature::Compression
             | Feature::Resharding
-            | Feature::LastBackup => 5,
+            | Feature::LastBackup
+            | Feature::Migration => 5,
         }
     }
 
@@ -110,6 +113,7 @@ impl Feature {
             Feature::ExpiryUnits => "an expiry in seconds",
             Feature::MissingDocuments => "an insertion that returns its document",
             Feature::Resharding => "changing shards",
+            Feature::Migration => "a migration",
             _ => "this request",
         }
     }

@@ -144,11 +144,19 @@ pub enum PlantedBug {
     SwitchAfterAbort,
     /// The target of a resharding applies a batch that a later one has overtaken.
     OlderBatchApplied,
+    /// The copy of a migration applies a batch whose turn is over.
+    LateBatchArrives,
+    /// A database that has migrated gives a transaction its vote.
+    MovedSourceVotes,
+    /// A migration copies no claims on unique values.
+    ClaimsStayBehind,
+    /// A migration is undone although the target has taken writes.
+    UndoDropsWrites,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 67] = [
+    pub const ALL: [PlantedBug; 71] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -216,6 +224,10 @@ impl PlantedBug {
         PlantedBug::ReaderLeavesEarly,
         PlantedBug::SwitchAfterAbort,
         PlantedBug::OlderBatchApplied,
+        PlantedBug::LateBatchArrives,
+        PlantedBug::MovedSourceVotes,
+        PlantedBug::ClaimsStayBehind,
+        PlantedBug::UndoDropsWrites,
     ];
 
     /// The name with which it is chosen.
@@ -288,6 +300,10 @@ impl PlantedBug {
             PlantedBug::ReaderLeavesEarly => "reader-leaves-early",
             PlantedBug::SwitchAfterAbort => "switch-after-abort",
             PlantedBug::OlderBatchApplied => "older-batch-applied",
+            PlantedBug::LateBatchArrives => "late-batch-arrives",
+            PlantedBug::MovedSourceVotes => "moved-source-votes",
+            PlantedBug::ClaimsStayBehind => "claims-stay-behind",
+            PlantedBug::UndoDropsWrites => "undo-drops-writes",
         }
     }
 }

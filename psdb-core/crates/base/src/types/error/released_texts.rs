@@ -21,6 +21,7 @@ const TOO_LONG: &str = "it took more than ";
 const UNCLAIMED: &str = "writing a new value of a unique index";
 const RESHARDED: &str = "using the former shards of this database";
 const FENCED: &str = "it is switching to other shards";
+const MOVED: &str = "it has moved to ";
 const OTHER_WRITE: &str =
     "this request id was used for another write; give each write an id of its own";
 /// How a node refuses a request that it does not know, and a frame that it does not know.
@@ -130,6 +131,23 @@ impl Error {
     pub fn fenced() -> Error {
         let (what, reason) = (THIS_DATABASE.into(), FENCED.into());
         Error::Unavailable { what, reason, outcome: super::Outcome::NotApplied }
+    }
+
+    /// The refusal of a write by a database that has migrated to `address`.
+    #[doc(hidden)]
+    pub fn moved(address: &str) -> Error {
+        let what = format!("changing {THIS_DATABASE}");
+        Error::NotReady { what, reason: format!("{MOVED}{address}") }
+    }
+
+    /// The new address of a database that has refused a write because it has migrated to another
+    /// cluster. A client never connects there by itself.
+    pub fn new_address(&self) -> Option<&str> {
+        match self {
+            Error::NotReady { reason, .. } => reason.strip_prefix(MOVED),
+            Error::Unsettled { cause } | Error::PartlyDone { cause, .. } => cause.new_address(),
+            _ => None,
+        }
     }
 
     /// [`Case::KeyOfAnotherWrite`].
