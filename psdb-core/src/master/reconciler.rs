@@ -268,6 +268,8 @@ impl Reconciler {
 
         for DatabaseRecord { info, index_news, .. } in metadata.former_layouts(name) {
             let Some(version) = index_news.pending else { continue };
+            // A master that has lost its log must not name shards that have dropped the documents.
+            self.group.checkpoint_if_alone().await?;
             let feed = info.indexes.iter().find_map(IndexDefinition::feed);
             let depart = TransitStep::Depart { database: info.id, feed };
             self.step_on(&info.shards, &depart, STEP_TIMEOUT).await?;

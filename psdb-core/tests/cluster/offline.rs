@@ -356,6 +356,46 @@ async fn a_node_without_its_log_goes_on_from_its_page_files() {
     assert_eq!(new.count_all().await.expect("counts").count, 5);
 }
 
+/// The old shards of a resharding drop documents that were in their checkpoints. So the new shards
+/// and the masters must have checkpoints of it by then.
+#[tokio::test(start_paused = true)]
+async fn a_resharded_database_outlasts_the_loss_of_the_log() {
+    let disk = SimDisk::with_seed(7);
+    let env = Env::simulated(7, disk.clone());
+    let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
+    insert(&cluster.client().create_database("kept").await.expect("creates"), 50).await;
+    cluster.close().await.expect("closes");
+
+    let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
+    cluster.client().database("kept").reshard(4).await.expect("reshards");
+    cluster.crash(psdb_core::Address::EMBEDDED).await.expect("it exists");
+    drop(cluster);
+    remove_log(&disk);
+    offline(&env).renew_log(&first_command()).expect("makes a log");
+
+    let client = Cluster::open_in(env, DIR).await.expect("opens").client();
+    assert_eq!(client.database("kept").count_all().await.expect("counts").count, 50);
+    assert_eq!(client.get_database("kept").await.expect("it has its name").shards.len(), 4);
+}
+
+/// An old shard that has lost its page file too does not hold up the next resharding.
+#[tokio::test(start_paused = true)]
+async fn a_resharding_ends_on_a_shard_that_has_lost_everything() {
+    let disk = SimDisk::with_seed(8);
+    let env = Env::simulated(8, disk.clone());
+    let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
+    let kept = cluster.client().create_database("kept").shards(2).await.expect("creates");
+    kept.reshard(4).await.expect("reshards");
+    cluster.close().await.expect("closes");
+    let lost = offline(&env).path(GroupId::of_shard(psdb_core::ShardId(0)));
+    disk.remove(&lost).expect("removes");
+    remove_log(&disk);
+    offline(&env).renew_log(&first_command()).expect("makes a log");
+
+    let client = Cluster::open_in(env, DIR).await.expect("opens").client();
+    client.database("kept").reshard(3).await.expect("reshards again");
+}
+
 /// A replica that has other replicas gets no new log, because they may know more than its page
 /// file. The user is told to add the node under a new name.
 #[tokio::test(start_paused = true)]

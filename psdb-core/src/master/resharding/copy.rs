@@ -124,6 +124,7 @@ impl<'a> DocumentCopy<'a> {
         let mut passed = self.round().await?;
         if !passed.iter().any(|lane| lane.is_fenced) {
             self.scan(&mut passed).await?;
+            self.checkpoint_target().await?;
             self.catch_up().await?;
         }
 
@@ -151,6 +152,14 @@ impl<'a> DocumentCopy<'a> {
                     env.sleep((took * PAUSE_FACTOR).min(LONGEST_PAUSE)).await;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Keeps the copied documents, if a node loses its log after the source has dropped them.
+    async fn checkpoint_target(&self) -> Result<()> {
+        for shard in &self.target.shards {
+            self.reconciler.transit(*shard, TransitRequest::Checkpoint, STEP_TIMEOUT).await?;
         }
         Ok(())
     }
