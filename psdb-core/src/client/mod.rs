@@ -18,6 +18,7 @@
 //! | `read`, `write` | the requests for documents |
 //! | `transaction` | the same requests inside a transaction, and its commit |
 //! | `feed` | the change feed, and what is built on it |
+//! | `migration` | moving databases to another cluster |
 //! | `admin`, `backup` | everything else |
 //!
 //! Invariant: an error of a write says whether the write was applied ([`crate::Error::outcome`]).
@@ -28,6 +29,7 @@ mod cluster_snapshot;
 mod database;
 mod document;
 mod feed;
+mod migration;
 mod pipeline;
 mod read;
 mod route;
@@ -66,6 +68,7 @@ pub use feed::{
     ChangeId, Event, EventKind, Feed, FeedBatch, FeedInfo, FeedPlace, History, Retention, Undo,
     UndoAction, UndoReport, Watch,
 };
+pub use migration::{Migration, MigrationInfo, MigrationSummary};
 pub use pipeline::{Pipeline, PipelineCursor};
 pub use read::count::Count;
 pub use read::cursor::{Cursor, ResultStream, SelectedCursor};
@@ -91,7 +94,7 @@ pub use {
 // What the client's methods return, so that programs need no other module.
 pub use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, IndexState, LockInfo, LockLease, MasterInfo,
-    Resharding, ShardInfo, ShardStats, SkippedDocuments, WorkerInfo, WorkerStatus,
+    MigrationPhase, Resharding, ShardInfo, ShardStats, SkippedDocuments, WorkerInfo, WorkerStatus,
 };
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches

@@ -2,7 +2,7 @@
 
 pub(super) mod restore;
 pub(super) mod save;
-mod saved_tokens;
+pub(super) mod saved_tokens;
 pub(super) mod saved_users;
 pub(super) mod snapshot;
 pub(super) mod unfinished_restore;

@@ -158,6 +158,22 @@ impl Client {
             report: Report::default(),
         }
     }
+
+    /// Whether a worker that answers is encrypted.
+    pub(crate) async fn is_encrypted(&self) -> bool {
+        let shards = self.shards().await.unwrap_or_default();
+        let workers: SortedSet<_> = shards.iter().flat_map(|shard| &shard.replicas).collect();
+        let body = frame::encode(&MasterRequest::IsEncrypted);
+        let router = &self.router;
+        let asked: Vec<_> = workers
+            .into_iter()
+            .map(|at| {
+                router.ask_node(at, Service::Master, GroupId::METADATA, &body, NodeCheck::TIMEOUT)
+            })
+            .collect();
+        let replies = join_all(asked).await;
+        replies.iter().any(|it| matches!(it, Some(Reply::Done(MasterResponse::IsEncrypted(true)))))
+    }
 }
 
 impl IntoFuture for Backup {
@@ -219,7 +235,7 @@ impl Backup {
                     let took = router.env().instant().elapsed_since(begun);
                     self.client.note_backup(took).await;
                     let exposes_encrypted_data =
-                        self.key.is_none() && self.has_encrypted_source().await;
+                        self.key.is_none() && self.client.is_encrypted().await;
                     if exposes_encrypted_data {
                         tracing::warn!("the database is encrypted, but its backup has no key");
                     }
@@ -300,22 +316,6 @@ impl Backup {
             None => Ok(()),
             Some(unfinished) => Err(unfinished.refusal("a backup")),
         }
-    }
-
-    /// Whether a worker that answers is encrypted.
-    async fn has_encrypted_source(&self) -> bool {
-        let shards = self.client.shards().await.unwrap_or_default();
-        let workers: SortedSet<_> = shards.iter().flat_map(|shard| &shard.replicas).collect();
-        let body = frame::encode(&MasterRequest::IsEncrypted);
-        let router = &self.client.router;
-        let asked: Vec<_> = workers
-            .into_iter()
-            .map(|at| {
-                router.ask_node(at, Service::Master, GroupId::METADATA, &body, NodeCheck::TIMEOUT)
-            })
-            .collect();
-        let replies = join_all(asked).await;
-        replies.iter().any(|it| matches!(it, Some(Reply::Done(MasterResponse::IsEncrypted(true)))))
     }
 
     /// All databases that can be used.
@@ -647,6 +647,6 @@ fn saved_database(info: DatabaseInfo, shards: &[SavedShard]) -> SavedDatabase {
 }
 
 /// A number that is different for each cluster, and does not show the key.
-pub(super) fn cluster_number(key: &PageKey) -> u64 {
+pub(crate) fn cluster_number(key: &PageKey) -> u64 {
     digest::hash(key.seal(b"the cluster of a backup").as_bytes())
 }

@@ -54,6 +54,17 @@ pub(super) async fn continue_above(
     }
 }
 
+/// Lets the cluster `next` continue above the tokens of `former`, from which it gets `database`.
+pub(crate) async fn take_over(former: &Client, next: &Client, database: &str) -> Result<()> {
+    let (old, present) = (last(former).await?, last(next).await?);
+    if old.token <= present.token {
+        return Ok(());
+    }
+    let floor = old.floor(present.time);
+    let database = (floor <= clock_floor(present.time)).then(|| database.to_owned());
+    next.ask(calls::SkipTokens { floor, database }).await
+}
+
 /// The last token of the cluster.
 async fn last(client: &Client) -> Result<TokenMark> {
     client.ask(calls::GetTokenMark {}).await

@@ -129,7 +129,8 @@ fn copy<'a>(
         let target = client.database(name).with_id(id);
 
         let fill = async {
-            copy_present(&source.database.with_id(source.id), &target).await?;
+            let present = source.database.with_id(source.id);
+            scan(&present, &|documents| Box::pin(store(&target, documents))).await?;
             let later = states_after_scan(&source, &states).await?;
             for (span, state) in spans.iter_mut().zip(later.values()) {
                 span.last = state.last();
@@ -189,8 +190,11 @@ fn incomplete(name: &str, cause: Error) -> Error {
     error.unsettled()
 }
 
-/// Copies the documents in the order of their ids.
-async fn copy_present(source: &Database, target: &Database) -> Result<()> {
+/// Passes the documents to `take` in pieces, in the order of their ids. They are not of one moment.
+pub(crate) async fn scan<'a>(
+    source: &Database,
+    take: &(dyn Fn(Vec<Document>) -> BoxFuture<'a, Result<()>> + Sync),
+) -> Result<()> {
     let router = source.router();
     let mut last: Option<DocumentId> = None;
     let mut deadline = router.deadline(source.timeout());
@@ -208,7 +212,7 @@ async fn copy_present(source: &Database, target: &Database) -> Result<()> {
                 };
                 let Some(newest) = documents.last() else { return Ok(()) };
                 last = Some(newest.id().clone());
-                store(target, documents).await?;
+                take(documents).await?;
                 deadline = router.deadline(source.timeout());
             },
         };

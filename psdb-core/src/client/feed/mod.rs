@@ -3,6 +3,7 @@
 //! ```text
 //! source: the records of each shard ─┬─► merge: whole transactions ─► watch, live queries
 //!                                    ├─► history
+//!                                    ├─► changed: the documents that differ since a token ─► migration
 //!                                    └─► net: first and last state of each document ─► undo, copy
 //! ```
 //! `place` says on which side of a time or a token a change is, and `schedule` in which order an
@@ -10,6 +11,7 @@
 //!
 //! **See also:** `shard::feed`, which keeps the records, and `docs/feed.md`.
 
+mod changed;
 mod copy;
 mod event;
 mod history;
@@ -25,6 +27,8 @@ mod token;
 mod undo;
 mod watch;
 
+pub(super) use changed::ChangedDocuments;
+pub(super) use copy::scan;
 pub use event::{ChangeId, Event, EventKind, FeedBatch};
 pub use history::History;
 pub use place::FeedPlace;

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use super::source::Source;
 use crate::client::Database;
 use crate::client::write::once::LongChange;
-use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition};
+use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition, MigrationMark};
 use crate::types::{Error, Result, Timestamp};
 
 /// How much a feed keeps. A change is dropped when it is beyond one of the two.
@@ -59,7 +59,7 @@ impl Retention {
     }
 
     /// The definition of the feed `id` with this retention, for a database with `shards` shards.
-    fn definition(self, id: u64, shards: u64) -> Result<IndexDefinition> {
+    pub(crate) fn definition(self, id: u64, shards: u64) -> Result<IndexDefinition> {
         let age_millis = u64::try_from(self.age.as_millis()).unwrap_or(u64::MAX);
         let settings = FeedSettings { id, age_millis, bytes: self.bytes, shards };
         IndexDefinition::from(Definition::Feed(settings)).checked()
@@ -156,6 +156,7 @@ impl Database {
                 let id = present.map_or(new_id, |feed| feed.id);
                 let old = present.map(Retention::of).unwrap_or_default();
                 all.retain(|definition| definition.feed().is_none());
+                MigrationMark::edit(all, &|mark| mark.owns_feed = false);
                 all.extend(asked.map(|it| it.over(old).definition(id, shards)).transpose()?);
                 Ok(())
             };

@@ -1,0 +1,161 @@
+//! Undoes a migration, before or after its switch.
+//!
+//! ```text
+//! 1. take a turn at the sources     2. take one at the copies, and close those that accept writes
+//! 3. compare these with their sources      4. delete the copies      5. remove the marks
+//! ```
+//! A switch takes its turn at a copy, then one at the source, and then opens the copy. So after
+//! steps 1 and 2 no switch that is under way opens one.
+//!
+//! Invariant: a source accepts writes again only after its copy is gone, unless the user forces it.
+
+use super::mark::{Marked, set_mark};
+use super::mirror::copy_mark;
+use super::{Migration, choice, each, names_of};
+use crate::client::Client;
+use crate::client::backup::saved_tokens;
+use crate::client::backup::snapshot::totals_of;
+use crate::protocol::{
+    DatabaseTotals, IndexDefinition, MigrationMark, MigrationPhase, migration_overtaken,
+};
+use crate::transport::BoxFuture;
+use crate::types::{Error, PlantedBug, Result, is_planted};
+
+impl Migration {
+    /// Undoes the migration: deletes the copies, and lets the sources accept writes again. Returns
+    /// their names. If it is interrupted, call it again.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if the target has changed a document, or got an index or a constraint;
+    /// nothing is undone then. Otherwise as [`Migration::switch`].
+    pub fn undo(&self) -> BoxFuture<'_, Result<Vec<String>>> {
+        Box::pin(async move {
+            let [origin, peer] = self.cluster_numbers().await?;
+            let mut sources = choice::to_undo(&self.source, Some(peer), &self.databases).await?;
+            for source in &sources {
+                if let Some(copy) = self.own_copy(source, origin).await? {
+                    copy.check_permission().await?;
+                }
+            }
+            each(&mut sources, &|source| Box::pin(begin_return(source))).await?;
+
+            let mut copies = Vec::new();
+            for source in &sources {
+                if let Some(mut copy) = self.own_copy(source, origin).await? {
+                    close(&mut copy, source, origin).await?;
+                    copies.push((source, copy));
+                }
+            }
+            let changed = self.first_changed(&copies).await?.map(str::to_owned);
+            let mut copies: Vec<Marked> = copies.into_iter().map(|(_, copy)| copy).collect();
+            if let Some(name) = changed {
+                each(&mut copies, &|copy| Box::pin(reopen(copy))).await?;
+                let is_open = copies.iter().all(|copy| copy.mark().is_none());
+                let phase = if is_open { MigrationPhase::Moved } else { MigrationPhase::Committed };
+                sources.retain(Marked::has_switched);
+                each(&mut sources, &|source| Box::pin(source.enter(phase))).await?;
+                return Err(has_changed(&name));
+            }
+
+            saved_tokens::take_over(&self.target, &self.source, sources[0].name()).await?;
+            each(&mut copies, &|copy| Box::pin(copy.enter(MigrationPhase::Abandoned))).await?;
+            for copy in &copies {
+                self.delete_copy(copy).await?;
+            }
+            each(&mut sources, &|source| Box::pin(source.unmark())).await?;
+            Ok(names_of(&sources))
+        })
+    }
+
+    /// The database of the target that this migration has made of a source, if there is one.
+    async fn own_copy(&self, source: &Marked, origin: u64) -> Result<Option<Marked>> {
+        let Some(copy) = self.find_copy(source.name()).await? else { return Ok(None) };
+        match copy.mark() {
+            Some(mark) if mark.peer == origin && !mark.phase.is_of_source() => {
+                let is_own = source.mark().is_some_and(|own| own.number == mark.number);
+                Ok(is_own.then_some(copy))
+            }
+            None if source.has_switched() => Ok(Some(copy)),
+            Some(_) if source.has_switched() => Err(Error::NotReady {
+                what: format!("undoing the migration of database '{}'", source.name()),
+                reason: "the target has it in another migration; undo that one first".into(),
+            }),
+            _ => Ok(None),
+        }
+    }
+
+    /// The first copy that has accepted writes, and has other documents or a new definition.
+    async fn first_changed<'c>(&self, copies: &'c [(&Marked, Marked)]) -> Result<Option<&'c str>> {
+        for (source, copy) in copies {
+            if copy.phase() != Some(MigrationPhase::Closed) {
+                continue;
+            }
+            let wanted = totals_of(&self.source, &source.info, None).await?;
+            let found = totals_of(&self.target, &copy.info, None).await?;
+            let known = &source.info.indexes;
+            let is_new = |it: &IndexDefinition| it.feed().is_none() && !known.contains(it);
+            let has_new_definition = MigrationMark::without(&copy.info.indexes).iter().any(is_new);
+            if (has_new_definition
+                || wanted != DatabaseTotals { database: wanted.database, ..found })
+                && !is_planted(PlantedBug::UndoDropsWrites)
+            {
+                return Ok(Some(source.name()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Client {
+    /// Lets the sources of a migration accept writes again, without asking its target. Returns
+    /// their names. `databases` chooses the migration, if there are several.
+    ///
+    /// What the target has taken since the switch stays only there, and it may still accept
+    /// writes. Prefer [`Migration::undo`], unless the target is lost.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if there is no such migration, [`Error::PermissionDenied`],
+    /// [`Error::Unavailable`].
+    pub async fn force_undo_migration(&self, databases: &[String]) -> Result<Vec<String>> {
+        self.scope.check_alone("a migration")?;
+        let mut sources = choice::to_undo(&self.for_many_writes(), None, databases).await?;
+        each(&mut sources, &|source| Box::pin(begin_return(source))).await?;
+        each(&mut sources, &|source| Box::pin(source.unmark())).await?;
+        Ok(names_of(&sources))
+    }
+}
+
+async fn begin_return(source: &mut Marked) -> Result<()> {
+    let phase =
+        if source.has_switched() { MigrationPhase::Returning } else { MigrationPhase::Leaving };
+    source.enter(phase).await
+}
+
+/// Takes a turn at a copy. One that accepts writes refuses them from now on.
+async fn close(copy: &mut Marked, source: &Marked, origin: u64) -> Result<()> {
+    if let Some(phase) = copy.phase() {
+        return copy.enter(phase).await;
+    }
+    let number = source.mark().ok_or_else(migration_overtaken)?.number;
+    let edit = |all: &mut Vec<IndexDefinition>| {
+        set_mark(all, MigrationMark { phase: MigrationPhase::Closed, ..copy_mark(number, origin) });
+        Ok(())
+    };
+    copy.change(&edit).await
+}
+
+async fn reopen(copy: &mut Marked) -> Result<()> {
+    if copy.phase() == Some(MigrationPhase::Closed) { copy.unmark().await } else { Ok(()) }
+}
+
+fn has_changed(name: &str) -> Error {
+    Error::NotReady {
+        what: "undoing the migration".into(),
+        reason: format!(
+            "'{name}' has changed in the target since the switch: by a write, by expiry, or by a new \
+             index or constraint. To give that up, use 'migrate undo --force'"
+        ),
+    }
+}
