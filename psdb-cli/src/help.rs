@@ -77,7 +77,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
         "Cluster",
         &[
             "status", "masters", "workers", "shards", "worker", "master", "shard", "upgrade",
-            "reshard", "compact", "lock", "user", "verify",
+            "reshard", "migrate", "compact", "lock", "user", "verify",
         ],
     ),
     ("Faults", &["kill", "restart", "pause", "partition", "drop", "heal"]),
@@ -653,6 +653,21 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
          only the waiting. A change of an index, a constraint or the feed aborts the copy, and so \
          does 'clear'. History and undo end at the switch.\n\n  \
          reshard shards=16\n  reshard\n  reshard abort",
+    ),
+    topic(
+        "migrate",
+        "migrate [[switch | undo] URL [DATABASE ...] [OPTION ...] | undo --force [DATABASE]]",
+        "move databases to another cluster while they are in use, or show or undo that",
+        "With a URL it copies all databases or the named ones, follows their changes, compares \
+         digests, and returns when the copy has caught up. 'switch' catches up again; then the \
+         databases refuse writes here with the new address, and accept them there. 'undo' deletes \
+         the copies, unless they have changed after a switch; --force does not ask the target. An \
+         interrupted command continues when it is repeated. It needs the permission 'admin' on \
+         both sides. Users, locks, idempotency keys and feed tokens do not move.\n\n\
+         The options are for the target: shards=N, ca=FILE, cert=FILE, key=FILE, user=NAME, \
+         password_file=FILE, token_file=FILE. So are variables such as PSDB_TARGET_PASSWORD.\n\n  \
+         migrate psdbs://db1:50050 ca=ca.pem user=admin\n  \
+         migrate switch psdbs://db1:50050 ca=ca.pem user=admin\n  migrate",
     ),
     topic(
         "compact",

@@ -222,6 +222,7 @@ pub fn reason(error: &Error) -> &'static str {
         Error::LockHeld { .. } => "LOCK_HELD",
         Error::LockNotHeld { .. } => "LOCK_NOT_HELD",
         Error::LockLimit { .. } => "LOCK_LIMIT",
+        Error::NotReady { .. } if error.new_address().is_some() => "MOVED",
         Error::NotReady { .. } => "NOT_READY",
         Error::Unavailable { .. } => "UNAVAILABLE",
         Error::DeadlineExceeded { .. } => "DEADLINE_EXCEEDED",
@@ -295,6 +296,7 @@ pub fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
             &[("rule", rule.clone()), ("count", count.to_string()), ("examples", examples)]
         }
         Error::AcrossClear { time } => &[("time", time.to_string())],
+        _ if let Some(address) = error.new_address() => &[("address", address.to_owned())],
         _ => &[],
     };
     pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()

@@ -86,6 +86,7 @@ shard grow 32
 reshard
 reshard shards=8
 reshard abort
+migrate psdb://HOST:1
 user create NAME
 user list
 user passwd NAME
@@ -208,6 +209,7 @@ fn in_rust(operation: Operation) -> Cell {
         O::Reshard => call!(|db: &Database, shards: u32| db.reshard(shards)),
         O::GetResharding => call!(|db: &Database| db.resharding()),
         O::AbortResharding => call!(|db: &Database| db.abort_resharding()),
+        O::Migrate => call!(|old: &Client, new: &Client, url: &str| old.migration_to(new, url)),
         O::DrainWorker => call!(|client: &Client| client.drain_worker(NAME, true)),
         O::RemoveWorker => call!(|client: &Client| client.remove_worker(NAME)),
         O::MoveShard => {
@@ -259,6 +261,7 @@ fn in_grpc(operation: Operation) -> Cell {
         O::BeginReadOnly => fields!(BeginTransactionRequest.read_only),
         O::PipelineInto => in_grpc(O::Pipeline),
         O::Route => Err("any node answers"),
+        O::Migrate => Err("a node connects to no other cluster"),
         O::FinishUpgrade => Err(BY_HAND),
         O::Backup | O::BackupUsers | O::Restore | O::RestoreUsers => Err(NO_PATHS),
         _ => panic!("gRPC has no method for {operation:?}, and no reason why not"),
@@ -368,6 +371,7 @@ fn in_python(operation: Operation) -> Cell {
         O::Activity | O::Session | O::ListFaults => return Err(IN_CONSOLE),
         O::CauseFault => return Err("a test cluster has methods for it"),
         O::Batch => return Err(AS_CODE),
+        O::Migrate => return Err("the package has the shell for it"),
         O::FinishUpgrade => return Err(BY_HAND),
         O::Route => return Err(INSIDE_CLIENT),
         _ => panic!("Python has no method for {operation:?}, and no reason why not"),

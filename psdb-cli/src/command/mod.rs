@@ -10,6 +10,7 @@
 mod feed;
 #[cfg(test)]
 mod front_ends;
+mod migration;
 mod operation;
 mod users;
 
@@ -23,6 +24,7 @@ use psdb::query::pipeline::PipelineSpec;
 pub(crate) use feed::{Changes, Feed, Start, Undo, Watch};
 #[cfg(test)]
 pub(crate) use front_ends::COMMANDS;
+pub(crate) use migration::{Migrate, MigrationTarget};
 pub(crate) use users::User;
 
 use crate::settings::Format;
@@ -45,6 +47,7 @@ pub(crate) enum Command {
     Index(Index),
     Constraint(Constraint),
     Reshard(Reshard),
+    Migrate(Migrate),
     Use {
         name: String,
     },

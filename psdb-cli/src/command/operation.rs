@@ -2,7 +2,9 @@
 
 use psdb::operations::{Edit, Effect, Operation};
 
-use super::{Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Reshard, Source, User};
+use super::{
+    Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Migrate, Reshard, Source, User,
+};
 
 impl Command {
     /// The operation that the command asks for; `None` if it asks the database for nothing.
@@ -13,7 +15,7 @@ impl Command {
             Command::Index(index) => index.operation(),
             Command::Constraint(constraint) => constraint.operation(),
             Command::Use { .. } => Operation::GetDatabase,
-            Command::List => Operation::ListDatabases,
+            Command::List | Command::Migrate(Migrate::Show) => Operation::ListDatabases,
             Command::Describe { .. } => Operation::Describe,
             Command::Delete { .. } => Operation::DeleteDatabase,
             Command::Clear { .. } => Operation::ClearDatabase,
@@ -61,6 +63,7 @@ impl Command {
             Command::Reshard(Reshard::Begin { .. }) => Operation::Reshard,
             Command::Reshard(Reshard::Abort) => Operation::AbortResharding,
             Command::Reshard(Reshard::Show | Reshard::Estimate { .. }) => Operation::GetResharding,
+            Command::Migrate(_) => Operation::Migrate,
             Command::Workers => Operation::ListWorkers,
             Command::Masters => Operation::ListMasters,
             Command::Shards { .. } => Operation::ListShards,
@@ -127,6 +130,7 @@ impl Command {
             | Command::Lock(_)
             | Command::User(_)
             | Command::Compact
+            | Command::Migrate(_)
             | Command::Reshard(_) => false,
             _ => self.is_write(),
         }

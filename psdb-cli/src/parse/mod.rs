@@ -17,6 +17,7 @@ mod feed;
 mod files;
 mod indexes;
 mod members;
+mod migration;
 pub(super) mod pipelines;
 mod queries;
 mod resharding;
@@ -185,6 +186,7 @@ impl Parser<'_> {
             "restore" => Command::Backup(self.restore()?),
             "compact" => Command::Compact,
             "reshard" => Command::Reshard(self.reshard()?),
+            "migrate" => Command::Migrate(self.migrate()?),
             "workers" => Command::Workers,
             "masters" => Command::Masters,
             "shards" => Command::Shards { by_name: self.flag("--names")? },

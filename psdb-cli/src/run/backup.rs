@@ -333,7 +333,7 @@ fn describe(check: &FailedCheck) -> String {
 }
 
 /// Waits for `work`, and shows its progress.
-async fn show<T>(
+pub(super) async fn show<T>(
     output: &mut Output,
     done: &str,
     mut progress: watch::Receiver<BackupProgress>,
@@ -359,6 +359,9 @@ async fn show<T>(
 
 /// Checks that a directory does not exist yet or is empty, since it is deleted at the end.
 fn new_directory(directory: &str) -> std::result::Result<PathBuf, Failure> {
+    if psdb::backup::is_s3_url(Path::new(directory)) {
+        return Err(Failure::usage("'in' needs a directory of this machine"));
+    }
     match fs::read_dir(Path::new(directory)) {
         Ok(mut entries) => match entries.next() {
             None => absolute(directory),

@@ -28,6 +28,7 @@ mod import;
 mod indexes;
 mod locks;
 mod members;
+mod migration;
 mod pipelines;
 mod queries;
 mod resharding;
@@ -240,6 +241,7 @@ impl Runner {
             Command::Backup(backup) => self.backup(backup).await,
             Command::Compact => self.compact().await,
             Command::Reshard(reshard) => self.reshard(reshard).await,
+            Command::Migrate(migrate) => Box::pin(self.migrate(migrate)).await,
             Command::Workers => self.workers().await,
             Command::Masters => self.masters().await,
             Command::Shards { by_name } => self.shards(by_name).await,

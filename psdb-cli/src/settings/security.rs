@@ -13,7 +13,7 @@ use super::config::Config;
 use crate::failure::Failure;
 
 /// The options of the command line.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct SecurityArguments {
     /// Encrypt connections, and trust nodes with a certificate of this CA [env: PSDB_CA]
     #[arg(long, value_name = "FILE")]
@@ -90,6 +90,16 @@ impl Security {
             token,
             token_file,
         }
+    }
+
+    /// The settings for the target of a migration. They have variables of their own, such as
+    /// `PSDB_TARGET_USER`, so that the target never gets the secrets of the source.
+    pub(crate) fn of_target(arguments: SecurityArguments) -> Security {
+        let environment = |name: &str| {
+            let value = std::env::var(name.replacen("PSDB_", "PSDB_TARGET_", 1));
+            value.ok().filter(|value| !value.is_empty())
+        };
+        Security::resolve(arguments, &environment, &Config::default())
     }
 
     /// Describes the connection to the nodes in `url`.

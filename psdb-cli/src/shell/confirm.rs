@@ -9,7 +9,7 @@ use psdb::client::Count;
 use psdb::operations::Edit;
 
 use super::interrupt::or_interrupted;
-use crate::command::{Backup, Command, Constraint, Feed, MemberChange, Prune, User};
+use crate::command::{Backup, Command, Constraint, Feed, MemberChange, Migrate, Prune, User};
 use crate::failure::Failure;
 use crate::output::controls::printable;
 use crate::output::simple::plural;
@@ -90,6 +90,16 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
         }
         (Command::Member(MemberChange::FinishUpgrade { yes: false }), _) => {
             Some("Finish the upgrade? No node can go back after that. [y/N] ".into())
+        }
+        (Command::Migrate(Migrate::Switch { target, yes: false }), _) => Some(format!(
+            "Switch to {}? The databases refuse all writes here from then on. [y/N] ",
+            target.url
+        )),
+        (Command::Migrate(Migrate::Undo { target, yes: false }), _) => {
+            Some(format!("Undo the migration, and delete the copies at {}? [y/N] ", target.url))
+        }
+        (Command::Migrate(Migrate::ForceUndo { yes: false, .. }), _) => {
+            Some("Accept writes here again, without those that the target has taken? [y/N] ".into())
         }
         (Command::User(User::Delete { name, yes: false }), _) => {
             Some(format!("Delete user '{name}' with its tokens? [y/N] "))

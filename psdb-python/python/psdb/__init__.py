@@ -32,6 +32,7 @@ from ._errors import (
     InvalidValue,
     LambdaRaised,
     LockHeld,
+    Moved,
     NotFound,
     PartlyDone,
     PermissionDenied,
@@ -74,6 +75,7 @@ prune_backups = _opener.prune_backups
 __all__ = [
     "AcrossClear",
     "WrongKey",
+    "Moved",
     "AlreadyExists",
     "Batch",
     "Client",

@@ -92,6 +92,10 @@ class AcrossClear(FailedPrecondition):
     """The database was cleared after that time. An undo or a copy cannot go back further."""
 
 
+class Moved(FailedPrecondition):
+    """The database has migrated to another cluster. `details["address"]` has its URL."""
+
+
 class Closed(FailedPrecondition):
     """The client, the results or the feed were closed, or belong to another process."""
 
@@ -159,6 +163,7 @@ _BY_REASON: dict[str, type[Error]] = {
     "FEED_OFF": FeedOff,
     "FEED_GAP": FeedGap,
     "WRONG_KEY": WrongKey,
+    "MOVED": Moved,
     "ACROSS_CLEAR": AcrossClear,
     "PARTLY_DONE": PartlyDone,
 }

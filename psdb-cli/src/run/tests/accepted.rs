@@ -18,6 +18,9 @@ live 'lambda d: True'
 undo apply PLAN
 worker undrain ID
 restore --abandon
+migrate
+migrate switch psdb://HOST:1
+migrate undo --force
 backup verify DIR
 heal
 set
@@ -35,12 +38,13 @@ const INSIDE_DATABASES: &str = "configure, clear, index create, index drop, expi
 const OTHER_WRITES: &str = "lock acquire, lock renew, lock release, master add, master remove, \
     worker drain, worker undrain, worker remove, shard move, shard lead, master lead, \
     shard grow, reshard, reshard abort, upgrade finish, compact, user create, user passwd, \
-    user grant, user revoke, user delete, user token create, user token revoke, user require on";
+    user grant, user revoke, user delete, user token create, user token revoke, user require on, \
+    migrate, migrate switch, migrate undo --force";
 const SCANS: &str = "from, query, readall, count, group, distinct, describe";
 const IN_ANY_TRANSACTION: &str = "read, read_by, explain, explain from, export, snapshot count, \
     commit, abort, use, list, index list, constraints, feed, lock list, status, masters, workers, \
     shards, reshard, user list, backup verify, heal, set, help, version, man, completion bash, \
-    exit";
+    migrate, exit";
 
 /// Fails unless exactly the commands in the `expected` lists pass `test`.
 #[track_caller]

@@ -7,6 +7,7 @@ mod feed;
 mod files;
 mod indexes;
 mod members;
+mod migration;
 mod resharding;
 mod stage;
 mod transactions;
