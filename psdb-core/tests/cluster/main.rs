@@ -49,6 +49,7 @@ mod lookups;
 mod lost_directories;
 mod lost_workers;
 mod masters;
+mod migrations;
 mod missed_reshardings;
 mod newer_formats;
 mod now;

@@ -15,6 +15,7 @@
 //! `vectors/` has page files of version 2 and documents of version 3. Its `encrypted/` was killed
 //! with entries in its log, and got a second data key then. Its `backup/` is encrypted too.
 //! Its `resharded/` has a database after a resharding, and was killed during that of another.
+//! Its `migrated/` has a database that has moved to another cluster, and one that is leaving.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -448,6 +449,27 @@ async fn a_resharding_of_level_5_continues() -> Result<(), Error> {
         assert_eq!(events(&mut feed).await?.iter().map(short).collect::<Vec<_>>(), [change]);
     }
     assert!(cluster.client().status().await?.backup_age.is_some());
+    cluster.close().await?;
+    check_files(&directory);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_migrations_of_level_5_stay() -> Result<(), Error> {
+    let place = unpack("level-5/migrated.tar.xz");
+    let directory = place.path().join("migrated");
+    let cluster = Cluster::open(&directory).await?;
+    let [users, notes] = ["users", "notes"].map(|name| cluster.client().database(name));
+    let refused = users.insert_one(&json!({})).await.expect_err("it has moved");
+    assert_eq!(refused.new_address(), Some("psdb://127.0.0.1:30950"));
+    notes.insert_one(&json!({})).await?;
+
+    cluster.client().force_undo_migration(&["users".into()]).await?;
+    users.insert_one(&json!({})).await?;
+    assert_eq!(
+        (users.count_all().await?.count, cluster.client().migrations().await?.len()),
+        (2, 1)
+    );
     cluster.close().await?;
     check_files(&directory);
     Ok(())

@@ -16,6 +16,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use crate::feed::feed_workload;
 use crate::health::health_workload;
 use crate::losses::loss_workload;
+use crate::migration::migration_workload;
 use crate::mixed_workload;
 use crate::resharding::resharding_workload;
 use crate::transactions::{embedded_workload, transaction_workload};
@@ -85,6 +86,7 @@ async fn workload(world: World) {
         Ok("health") => Box::pin(health_workload(world)).await,
         Ok("losses") => Box::pin(loss_workload(world)).await,
         Ok("resharding") => Box::pin(resharding_workload(world)).await,
+        Ok("migration") => Box::pin(migration_workload(world)).await,
         Ok(other) => panic!("there is no workload '{other}'"),
     }
 }

@@ -20,8 +20,8 @@
 //! | `terms` | a master remembers its votes |
 //!
 //! `transactions` is a simulation of its own kind, for transactions and constraints, `feed` is one
-//! for the change feed, `health` one for `status`, `losses` one for lost workers, and `resharding`
-//! one for databases that change their shards.
+//! for the change feed, `health` one for `status`, `losses` one for lost workers, `resharding` one
+//! for databases that change their shards, and `migration` one for those that change their cluster.
 //!
 //! `scripts/simulate` runs many seeds of each, and goes on after a break.
 
@@ -41,6 +41,7 @@ mod long_run;
 mod lookups;
 mod losses;
 mod members;
+mod migration;
 mod queries;
 mod races;
 mod random_documents;

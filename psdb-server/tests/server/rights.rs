@@ -481,6 +481,7 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::NoteBackup { age: Duration::ZERO }, ""),
         (MasterRequest::Reshard { name: name(), id: DatabaseId(0), shards: 0 }, "admin"),
         (MasterRequest::AbortResharding { name: name() }, "admin"),
+        (MasterRequest::GetMigrationSize { name: name() }, "admin"),
         (MasterRequest::GetResharding { name: name() }, "read write admin"),
         (MasterRequest::GetLayouts { name: name() }, "read write admin"),
         (MasterRequest::GetSession, "all"),
@@ -532,6 +533,15 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         stamp: Stamp::default(),
         wanted: Wanted::All,
         wait: Duration::ZERO,
+    };
+    let (documents, deleted, claims) = Default::default();
+    let batch = psdb::protocol::MigrationBatch {
+        database,
+        turn: 1,
+        starts_over: true,
+        documents,
+        deleted,
+        claims,
     };
     vec![
         (ShardRequest::OpenDatabase { database, indexes: Vec::new() }, ""),
@@ -586,6 +596,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
         (ShardRequest::TakeOver, ""),
         (ShardRequest::Transit(psdb::protocol::TransitRequest::Unsent(database).into()), ""),
+        (ShardRequest::Migrate(Box::new(batch)), "admin"),
         (ShardRequest::IndexBefore { age: Duration::ZERO }, "all"),
         (ShardRequest::WhoLeads, "all"),
         // The totals of one database are for its readers, the blocks for those of all databases.
@@ -697,6 +708,37 @@ async fn setting_a_constraint_needs_admin_even_if_it_is_there() {
 
 /// A backup has the users only if its user may administer them. While users are not required, a
 /// client without a user does not get their hashes either.
+#[tokio::test]
+async fn a_migration_needs_admin_for_all_its_databases_on_both_sides() {
+    let served = Served::start().await;
+    let connect = async |token: &str| {
+        psdb::Connector::new(&served.address).token(token).connect().await.expect("it is valid")
+    };
+    let of_films = connect(&served.tokens[3]).await;
+    let root =
+        connect(&create_user(&connect(&served.tokens[4]).await, "mover", "admin").await).await;
+    let other = psdb::Cluster::memory().await.expect("starts").client();
+
+    other.create_database("planes").await.expect("creates");
+    let refused = other.migration_to(&of_films, "served").copy().await.expect_err("no permission");
+    assert!(refused.to_string().contains("database 'planes' in the target"), "{refused}");
+    assert_eq!(other.migrations().await, Ok(Vec::new()));
+
+    for name in ["films", "cars"] {
+        root.open_or_create(name).await.expect("creates");
+    }
+    root.migration_to(&other, "other").databases(["films", "cars"]).copy().await.expect("copies");
+    let part = of_films.migration_to(&other, "other");
+    for refused in [
+        part.switch().await.map(drop),
+        part.undo().await.map(drop),
+        of_films.force_undo_migration(&[]).await.map(drop),
+    ] {
+        let refused = refused.expect_err("it would split the migration");
+        assert!(refused.to_string().contains("it has 2 databases"), "{refused}");
+    }
+}
+
 #[tokio::test]
 async fn only_administrators_save_users() {
     let served = Served::start().await;

@@ -1,0 +1,335 @@
+//! Proves what a migration to another cluster takes along, what each side refuses in each phase,
+//! and that it can be undone.
+//!
+//! **See also:** the simulation's workload `migration`, which adds concurrent clients and faults.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use psdb_core::client::{EventKind, Expiry, Migration, MigrationPhase, NamedRequest, Retention};
+use psdb_core::cluster::invariants::check_trees;
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::{Client, Cluster, Database, Document, DocumentId, Error, Outcome, Transaction};
+use serde_json::json;
+
+use crate::support::writers::DELAY;
+use crate::{eventually, restart_everything, three_and_three};
+
+const ADDRESS: &str = "psdbs://db1:50050";
+const COUNT_UP: &str = "lambda d: {'visits': d['visits'] + 1}";
+
+/// An embedded database with `users` and `notes`, and an empty cluster.
+struct Sides {
+    old: Cluster,
+    new: Cluster,
+    users: Database,
+    migration: Migration,
+}
+
+async fn sides(count: u64) -> Sides {
+    let old = Cluster::open_in(Env::simulated(2, SimDisk::new()), "/old").await.expect("opens");
+    let new = three_and_three(1).start().await.expect("starts");
+    let users = old.client().create_database("users").unique("email").await.expect("creates");
+    old.client().create_database("notes").await.expect("creates");
+    let all =
+        (0..count).map(|n| json!({"_id": user(n), "email": format!("{n}@a.org"), "visits": 0}));
+    assert!(users.insert_many(all).await.expect("inserts").iter().all(Result::is_ok));
+    let migration = old.client().migration_to(&new.client(), ADDRESS);
+    Sides { old, new, users, migration }
+}
+
+impl Sides {
+    fn copy(&self) -> Database {
+        self.new.client().database("users")
+    }
+
+    fn of(&self, names: &[&str]) -> Migration {
+        self.old.client().migration_to(&self.new.client(), ADDRESS).databases(names.iter().copied())
+    }
+
+    async fn assert_equal(&self) {
+        assert_eq!(documents(&self.copy()).await, documents(&self.users).await);
+    }
+}
+
+fn user(n: u64) -> DocumentId {
+    format!("u{n:05}").into()
+}
+
+async fn documents(database: &Database) -> Vec<Document> {
+    database.find_all().await.expect("finds").try_collect().await.expect("reads")
+}
+
+async fn phases(client: Client) -> Vec<MigrationPhase> {
+    client.migrations().await.expect("lists").iter().map(|it| it.phase).collect()
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, words: &str) {
+    let error = result.expect_err(words);
+    assert!(error.to_string().contains(words), "{error}");
+    assert_eq!(error.outcome(), Outcome::NotApplied, "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn documents_and_definitions_come_along() {
+    let sides = sides(3_000).await;
+    let (users, copy) = (&sides.users, sides.copy());
+    users.set_rule("counted", "lambda d: d['visits'] >= 0").await.expect("sets it");
+    users.set_expiry(Expiry::at("expires")).await.expect("sets it");
+    users.enable_feed(Retention::default()).await.expect("enables");
+    let token = users.feed_token().await.expect("has one");
+    assert_eq!(sides.migration.copy().await.expect("copies").documents, 3_000);
+    sides.assert_equal().await;
+
+    // A unique value changes its owner, and the definitions change too.
+    users.update_one(&user(1), &json!({"email": "free"})).await.expect("updates");
+    users.update_one(&user(2), &json!({"email": "1@a.org"})).await.expect("updates");
+    users.delete_one(&user(3)).await.expect("deletes");
+    users.create_index("visits").await.expect("creates");
+    users.set_deny_full_scan(true).await.expect("sets it");
+    sides.old.client().create_database("later").await.expect("creates");
+    let done = sides.migration.switch().await.expect("switches");
+    assert_eq!(
+        (done.databases, done.documents),
+        (["later", "notes", "users"].map(String::from).into(), 2_999)
+    );
+
+    restart_everything(&sides.new).await;
+    sides.assert_equal().await;
+    assert_eq!(copy.constraints().await, users.constraints().await);
+    let (old, new) = (
+        sides.old.client().get_database("users").await,
+        sides.new.client().get_database("users").await,
+    );
+    assert_eq!(
+        old.map(|it| (it.indexes, it.deny_full_scan)),
+        new.map(|it| (it.indexes, it.deny_full_scan))
+    );
+    let owner = copy.get_by("email", "1@a.org").await.expect("reads").expect("it is taken");
+    assert_eq!(owner.id(), &user(2));
+    let twice = copy.insert_one(&json!({"email": "9@a.org", "visits": 0})).await;
+    assert!(matches!(twice, Err(Error::UniqueViolation { .. })), "{twice:?}");
+
+    // The feed is a new one, and a database that had none gets none.
+    assert!(matches!(copy.watch().after(token).await, Err(Error::FeedGap { .. })));
+    let mut feed = copy.watch().await.expect("watches");
+    copy.insert_one(&json!({"email": "3@a.org", "visits": 0})).await.expect("its owner is gone");
+    assert_eq!(
+        feed.next().await.expect("goes on").expect("reads").events[0].kind,
+        EventKind::Insert
+    );
+    assert_eq!(sides.new.client().database("notes").feed_info().await, Ok(None));
+    assert_eq!(phases(sides.new.client()).await, []);
+    check_trees(&sides.new).await.expect("every index has the entries of its documents");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_side_accepts_changes() {
+    let sides = sides(3).await;
+    let (old, users, copy) = (sides.old.client(), &sides.users, sides.copy());
+    let key = |is_retry| old.named(NamedRequest::new("visit", is_retry).expect("it is valid"));
+    let first = key(false).database("users").update_one(&user(0), COUNT_UP).await;
+    sides.of(&["users"]).copy().await.expect("copies");
+
+    let waits = "waits for 'migrate switch'";
+    assert_refused(copy.insert_one(&json!({"email": "new"})).await, waits);
+    assert_refused(copy.delete_one(&user(0)).await, waits);
+    assert_refused(copy.create_index("visits").await, waits);
+    assert_refused(copy.reshard(3).await, waits);
+    assert_refused(sides.new.client().clear_database("users").await, waits);
+    assert_refused(users.create_index("visits").unique().await, "it is being migrated");
+    assert_refused(users.drop_index("email").await, "it is being migrated");
+
+    assert_eq!(sides.migration.switch().await.expect("switches").staying, ["notes"]);
+    let notes_of_a_user = |tx: Transaction| async move {
+        tx.database("users").get(&user(0)).await?;
+        tx.database("notes").insert_one(&json!({})).await.map(drop)
+    };
+    for refused in [
+        users.insert_one(&json!({"email": "new"})).await.map(drop),
+        users.update_one(&user(0), COUNT_UP).await.map(drop),
+        users.update_many("lambda d: True", COUNT_UP).await.map(drop),
+        users.delete_one(&user(0)).await.map(drop),
+        users.create_index("visits").await.map(drop),
+        users.set_expiry(Expiry::at("expires")).await.map(drop),
+        users.reshard(3).await,
+        old.clear_database("users").await.map(drop),
+        old.transaction(notes_of_a_user).await,
+    ] {
+        let refusal = refused.expect_err("it has moved");
+        assert_eq!(
+            (refusal.new_address(), refusal.outcome()),
+            (Some(ADDRESS), Outcome::NotApplied),
+            "{refusal}"
+        );
+    }
+    assert_eq!(key(true).database("users").update_one(&user(0), COUNT_UP).await, first);
+    old.database("notes").insert_one(&json!({})).await.expect("it has stayed");
+    sides.assert_equal().await;
+
+    copy.update_one(&user(0), COUNT_UP).await.expect("updates");
+    assert_refused(sides.migration.switch().await, "it is complete already");
+    assert_eq!(copy.get(&user(0)).await.expect("reads").map(|it| it.version()), Some(3));
+    assert_refused(sides.of(&["users"]).copy().await, "has moved already");
+
+    // The source does not bring back what the target has deleted, and no undo is guessed.
+    sides.new.client().delete_database("users").await.expect("deletes");
+    assert_refused(sides.of(&["users"]).switch().await, "it is complete already");
+    sides.migration.copy().await.expect("copies the notes");
+    assert_refused(old.force_undo_migration(&[]).await, "there are several migrations");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_in_the_feed_starts_the_copy_over() {
+    let sides = sides(50).await;
+    let (old, users) = (sides.old.client(), &sides.users);
+    for cause in 0..3 {
+        sides.migration.copy().await.expect("copies");
+        users.delete_one(&user(cause)).await.expect("deletes");
+        match cause {
+            0 => users.reshard(3).await.expect("reshards"),
+            1 => users.disable_feed().await.expect("disables"),
+            _ => drop(old.clear_database("users").await.expect("clears")),
+        }
+        users.insert_one(&json!({"email": format!("{cause}@a.org")})).await.expect("inserts");
+        sides.migration.copy().await.expect("copies again");
+        sides.assert_equal().await;
+    }
+    sides.migration.switch().await.expect("switches");
+    sides.copy().insert_one(&json!({"email": "7@a.org"})).await.expect("its owner is gone");
+}
+
+#[tokio::test(start_paused = true)]
+async fn documents_expire_only_where_writes_are_accepted() {
+    let sides = sides(3).await;
+    let expiry = Expiry::after("_updated_at", Duration::from_secs(30));
+    sides.users.set_expiry(expiry).await.expect("sets it");
+    sides.migration.copy().await.expect("copies");
+    sides.new.env().sleep(Duration::from_secs(20)).await;
+    sides.users.update_one(&user(0), COUNT_UP).await.expect("updates");
+    sides.new.env().sleep(Duration::from_secs(20)).await;
+    assert_eq!(documents(&sides.copy()).await.len(), 3);
+
+    assert_eq!(sides.migration.switch().await.expect("switches").documents, 1);
+    sides.new.env().sleep(Duration::from_secs(20)).await;
+    let is_empty = || async { documents(&sides.copy()).await.is_empty() };
+    eventually(&sides.new, "the last one expires", is_empty).await;
+    assert_eq!(documents(&sides.users).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undo_loses_no_write_unless_it_is_forced() {
+    let sides = sides(3).await;
+    let (old, new, users) = (sides.old.client(), sides.new.client(), &sides.users);
+    for switches in [false, true] {
+        sides.migration.copy().await.expect("copies");
+        if switches {
+            sides.migration.switch().await.expect("switches");
+        }
+        assert_eq!(sides.of(&["notes"]).undo().await.expect("undoes"), ["notes", "users"]);
+        assert_eq!(new.database_names().await.expect("lists"), []);
+        assert_eq!((phases(old.clone()).await, users.feed_info().await), (Vec::new(), Ok(None)));
+        users.update_one(&user(0), COUNT_UP).await.expect("updates");
+    }
+
+    sides.migration.copy().await.expect("copies");
+    users.enable_feed(Retention::default()).await.expect("the application wants it now");
+    sides.migration.switch().await.expect("switches");
+    sides.copy().create_index("visits").await.expect("creates");
+    assert_refused(sides.migration.undo().await, "'users' has changed in the target");
+    sides.copy().drop_index("visits").await.expect("drops");
+    sides.copy().update_one(&user(1), COUNT_UP).await.expect("updates");
+    assert_refused(sides.migration.undo().await, "'users' has changed in the target");
+    assert_eq!(phases(old.clone()).await, [MigrationPhase::Moved; 2]);
+    sides.copy().update_one(&user(1), COUNT_UP).await.expect("it still accepts writes");
+
+    assert_eq!(old.force_undo_migration(&[]).await.expect("undoes"), ["notes", "users"]);
+    assert_eq!(users.update_one(&user(1), COUNT_UP).await.expect("updates").version, 2);
+    assert!(users.feed_info().await.expect("asks").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_switch_keeps_its_source_until_it_is_repeated() {
+    let sides = sides(3).await;
+    let old = sides.old.client();
+    sides.new.delay(DELAY);
+    sides.migration.copy().await.expect("copies");
+    let is_committed = async {
+        while !phases(old.clone()).await.iter().all(|it| *it == MigrationPhase::Committed) {
+            sides.new.env().sleep(DELAY / 4).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = is_committed => {}
+        ended = sides.migration.switch() => panic!("it has ended: {ended:?}"),
+    }
+
+    assert_refused(old.delete_database("users").await, "its switch is not complete");
+    assert_refused(sides.migration.copy().await, "is not complete; repeat that");
+    sides.migration.switch().await.expect("continues");
+    sides.assert_equal().await;
+    old.delete_database("users").await.expect("deletes");
+    sides.copy().update_one(&user(0), COUNT_UP).await.expect("updates");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mistake_changes_nothing() {
+    let sides = sides(3).await;
+    let (old, new) = (sides.old.client(), sides.new.client());
+    new.create_database("users").await.expect("creates");
+    assert_refused(sides.migration.copy().await, "the target has another database of this name");
+    assert_refused(sides.of(&["nothing"]).copy().await, "'nothing' does not exist");
+    assert_refused(sides.of(&["notes"]).shards(99).copy().await, "as many as the cluster has");
+    assert_refused(old.migration_to(&old, ADDRESS).copy().await, "the same cluster");
+    assert_refused(old.migration_to(&new, "a\nb").copy().await, "no control characters");
+    assert_refused(sides.migration.switch().await, "no database is in a migration");
+    assert_refused(sides.migration.undo().await, "no database is in a migration");
+    assert_eq!(phases(old.clone()).await, []);
+
+    new.delete_database("users").await.expect("deletes");
+    for name in ["users", "notes"] {
+        sides.of(&[name]).copy().await.expect("copies");
+    }
+    assert_refused(sides.migration.switch().await, "there are several migrations");
+    let third = Cluster::memory().await.expect("starts").client();
+    assert_refused(old.migration_to(&third, ADDRESS).copy().await, "in another migration");
+    new.delete_database("notes").await.expect("deletes");
+    assert_refused(sides.of(&["notes"]).switch().await, "the target has no copy");
+    assert_eq!(phases(old).await, [MigrationPhase::Leaving; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_have_no_marks_and_no_unfinished_copies() {
+    let sides = sides(3).await;
+    let disk = Arc::new(SimDisk::new());
+    sides.migration.copy().await.expect("copies");
+    let of_target = sides.new.client().backup_to("/new").on_disk(disk.clone()).await;
+    assert_eq!(of_target.expect("saves").databases, 0);
+
+    sides.migration.switch().await.expect("switches");
+    sides.old.client().backup_to("/old").on_disk(disk.clone()).await.expect("saves");
+    let restored = Cluster::memory().await.expect("starts").client();
+    restored.restore_from("/old").on_disk(disk).await.expect("restores");
+    let users = restored.database("users");
+    users.update_one(&user(0), COUNT_UP).await.expect("it accepts writes");
+    assert_eq!(users.feed_info().await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn fencing_tokens_continue_above_those_of_the_source() {
+    let sides = sides(0).await;
+    let token = async |cluster: &Cluster| {
+        let lock = cluster.client().lock("users/import");
+        let lease = lock.acquire().await.expect("it is free");
+        let token = lease.token();
+        lease.release().await.expect("releases");
+        token
+    };
+    token(&sides.old).await;
+    let last = token(&sides.old).await;
+    sides.migration.copy().await.expect("copies");
+    sides.migration.switch().await.expect("switches");
+    assert!(token(&sides.new).await > last);
+}
