@@ -8,6 +8,21 @@ use psdb_core::{codec, types};
 mod state_machine {
     pub(crate) use psdb_core::raft::StateError;
 }
+// The store here has no state of a group, so the target chooses the level of the sender.
+mod raft_state {
+    use psdb_core::raft::StateError;
+    use psdb_core::storage::Snapshot;
+
+    thread_local!(pub(crate) static LEVEL: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+
+    pub(crate) struct RaftState;
+
+    impl RaftState {
+        pub(crate) fn level_in(_: &Snapshot) -> Result<u32, StateError> {
+            Ok(LEVEL.get())
+        }
+    }
+}
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -26,7 +41,8 @@ fn empty_store() -> Store {
     opened.expect("a new store").0
 }
 
-fn valid_snapshot() -> Vec<u8> {
+fn valid_snapshot(level: u32) -> Vec<u8> {
+    raft_state::LEVEL.set(level);
     let database = DatabaseId(1);
     let indexes = vec![IndexDefinition::new(None, ["l"]).expect("an index")];
     let document = codec::EncodedDocument::from_json(DOCUMENT.as_bytes(), &Limits::DEFAULT);
@@ -59,6 +75,10 @@ fn load(mut bytes: &[u8]) -> Result<(), StateError> {
 }
 
 fuzz_target!(|input: &[u8]| {
-    static VALID: LazyLock<Vec<u8>> = LazyLock::new(valid_snapshot);
-    drop(load(&changed(&VALID, input)));
+    // One is plain, and one is compressed.
+    static VALID: LazyLock<[Vec<u8>; 2]> =
+        LazyLock::new(|| [0, types::Feature::Compression.level()].map(valid_snapshot));
+    for valid in &*VALID {
+        drop(load(&changed(valid, input)));
+    }
 });
