@@ -82,7 +82,7 @@ impl MigrationPhase {
         )
     }
 
-    /// Whether a database in this phase is a copy that has never accepted a write.
+    /// Whether a database in this phase is a copy that has no write of its own.
     pub(crate) fn is_unused_copy(self) -> bool {
         matches!(self, MigrationPhase::Arriving | MigrationPhase::Abandoned)
     }

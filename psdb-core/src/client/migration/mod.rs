@@ -47,7 +47,7 @@ const DATABASES_AT_ONCE: usize = 8;
 /// taken at most this long.
 const FEW_DOCUMENTS: u64 = 1_000;
 const SHORT_ROUND: Duration = Duration::from_millis(500);
-/// After this many rounds that were no shorter than an earlier one, the copies cannot catch up.
+/// After this many rounds that wrote no less than an earlier one, the copies cannot catch up.
 const SLOW_ROUNDS: u32 = 10;
 
 /// The migration of some databases to another cluster. See [`Client::migration_to`].
