@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::cluster_snapshot::{ClusterSnapshot, by_shard};
+use super::cluster_snapshot::{ClusterSnapshot, by_shard, timed_out};
 use super::database::shard_of;
 use super::route::map_cache::Route;
 use super::scope::Scope;
@@ -111,9 +111,13 @@ impl Client {
                             router.forget(name);
                         }
                     }
-                    Err(left) if left.is_resharded() && !router.has_passed(deadline) => {
+                    Err(left) if left.is_resharded() => {
                         for name in &names {
                             router.forget(name);
+                        }
+                        // Another of the old shards has not answered in time.
+                        if router.has_passed(deadline) {
+                            return Err(timed_out(self.timeout));
                         }
                     }
                     Err(error) => return Err(error),

@@ -232,17 +232,43 @@ async fn an_embedded_database_goes_on_when_it_is_opened_again() -> Result<(), Er
     cluster.close().await
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_dead_shard_of_the_target_aborts_it() {
+/// A cluster whose two shards have one replica each, on `worker-1`.
+async fn with_two_shards() -> Cluster {
     let cluster = Cluster::builder().masters(1).workers(2).replicas(1).shards(2).seed(1);
-    let cluster = cluster.start().await.expect("starts");
-    let users = cluster.client().create_database(USERS).shards(1).await.expect("creates");
-    let unused = ShardId(1 - shards_of(&cluster).await[0].0);
-    cluster.client().move_shard(unused, "worker-1", "worker-2").await.expect("moves");
-    eventually(&cluster, "each worker has one shard", || async {
+    cluster.start().await.expect("starts")
+}
+
+async fn move_to_second_worker(cluster: &Cluster, shard: ShardId) {
+    cluster.client().move_shard(shard, "worker-1", "worker-2").await.expect("moves");
+    eventually(cluster, "each worker has one shard", || async {
         cluster.client().workers().await.expect("lists").iter().all(|worker| worker.shards == 1)
     })
     .await;
+}
+
+/// One old shard says that the database has left, and the other one uses up the time.
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_cannot_follow_in_time_is_unavailable() {
+    let cluster = with_two_shards().await;
+    let users = cluster.client().create_database(USERS).shards(2).await.expect("creates");
+    move_to_second_worker(&cluster, ShardId(1)).await;
+    let stale = cluster.new_client();
+    stale.snapshot([USERS]).await.expect("takes it");
+    users.reshard(1).await.expect("reshards");
+    for node in ["master-1", "worker-2"] {
+        cluster.crash(node).await.expect("it exists");
+    }
+
+    let error = stale.snapshot([USERS]).await.expect_err("a shard is down");
+    assert!(matches!(error, Error::DeadlineExceeded { .. }), "{error:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_shard_of_the_target_aborts_it() {
+    let cluster = with_two_shards().await;
+    let users = cluster.client().create_database(USERS).shards(1).await.expect("creates");
+    let unused = ShardId(1 - shards_of(&cluster).await[0].0);
+    move_to_second_worker(&cluster, unused).await;
     cluster.crash("worker-2").await.expect("it exists");
 
     let refused = users.reshard(2).await.expect_err("a shard is down").to_string();
