@@ -7,8 +7,9 @@
 //! 2. Two replicas of a group that have applied the same index have the same state.
 //! 3. A shard's group never has fewer voters than the cluster keeps replicas. It has exactly that
 //!    number when none of its replicas moves. A recovered shard first has to grow back.
-//! 4. The trees of a shard are consistent: indexes and totals match the documents. This check reads
-//!    everything and takes time, so it is a function of its own, [`check_trees`].
+//! 4. The trees of a shard are consistent: indexes and totals match the documents, and each claim
+//!    of a unique value names the shard of its owner. This check reads everything and takes time,
+//!    so it is a function of its own, [`check_trees`].
 //!
 //! [`Ledger`] checks that no acknowledged write is lost. [`Cluster::settle`] waits until all
 //! replicas run and are up to date.
@@ -20,8 +21,10 @@ pub use super::ledger::Ledger;
 use super::node::NodeHandler;
 use super::{Cluster, find};
 use crate::master::Master;
-use crate::raft::{GroupStatus, Role};
-use crate::shard::Shard;
+use crate::protocol::DatabaseInfo;
+use crate::raft::{Group, GroupStatus, Role};
+use crate::shard::{Shard, ShardView, owner_in};
+use crate::sharding::document_ring;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::transport::BoxFuture;
 use crate::transport::in_process::Traffic;
@@ -125,14 +128,36 @@ impl Invariants {
 /// A description of the first fault.
 pub async fn check_trees(cluster: &Cluster) -> std::result::Result<(), String> {
     let nodes = cluster.0.nodes.lock().await;
+    let master = nodes.values().find_map(|node| node.handler()?.master.as_ref()?.group());
+    let metadata = master.map(Group::state);
     for (name, node) in nodes.iter() {
         let worker = node.handler().and_then(|handler| handler.worker.as_ref());
         let replicas = worker.into_iter().flat_map(|worker| {
             worker.shards().into_iter().filter_map(|shard| Some((shard, worker.replica(shard)?)))
         });
         for (shard, replica) in replicas {
-            let checked = replica.state().check_invariants();
-            checked.map_err(|reason| format!("shard {shard} on {name} is damaged: {reason}"))?;
+            let damaged = |reason| format!("shard {shard} on {name} is damaged: {reason}");
+            let state = replica.state();
+            state.check_invariants().map_err(damaged)?;
+            for (id, ..) in replica.look(Shard::claim_counts).1 {
+                if let Some(record) = metadata.as_ref().and_then(|it| it.database_by_id(id)) {
+                    check_claims(&state, &record.info).map_err(damaged)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The search for dead claims asks the shard that a claim names.
+fn check_claims(state: &ShardView, info: &DatabaseInfo) -> std::result::Result<(), String> {
+    let Ok(claims) = state.database(info.id.hidden()) else { return Ok(()) };
+    let ring = document_ring(info.ring, &info.shards);
+    for claim in claims.documents(None) {
+        let claim = claim.map_err(|error| error.to_string())?;
+        let (owner, shard) = owner_in(&claim).ok_or("a claim has no owner")?;
+        if ring.locate(owner.as_str().as_bytes()) != Some(&shard) {
+            return Err(format!("a claim of '{owner}' names shard {shard}, which is not its own"));
         }
     }
     Ok(())

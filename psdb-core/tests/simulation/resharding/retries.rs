@@ -1,6 +1,7 @@
 //! Clients send the same writes with idempotency keys, also long after the first attempt. Each
 //! write leaves its number in some documents. In the end no number is there twice, and each write
-//! that was answered is there once. Other documents expire meanwhile.
+//! that was answered is there once. Other documents expire meanwhile, and a client that knows only
+//! the old shards reads what another one has written.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,12 +79,25 @@ impl Writes<'_> {
             let expiring = json!({"writes": [], "expires": Timestamp(soon).to_string()});
             return client.database(DATABASE).insert_one(&expiring).await.map(drop);
         }
+        if stage.one_in(4) {
+            return self.read_write_of_newcomer(client).await;
+        }
         if newest == 0 || stage.one_in(2) {
             self.newest.set(newest + 1);
             return self.send(client, newest + 1, false).await;
         }
         let back = stage.below(if stage.one_in(2) { newest.min(3) } else { newest });
         self.send(client, newest - back, true).await
+    }
+
+    /// A new client asks the masters for the shards, so it is the first to use those of a switch.
+    async fn read_write_of_newcomer(&self, client: &Client) -> Result<()> {
+        let stage = self.stage;
+        let newcomer = if stage.is_embedded { stage.client() } else { stage.setting.new_client() };
+        let id = newcomer.database(DATABASE).insert_one(&json!({"writes": []})).await?.id;
+        let found = client.database(DATABASE).get(&id).await?;
+        assert!(found.is_some(), "{id} was inserted, and a later read lacks it");
+        Ok(())
     }
 
     async fn send(&self, client: &Client, write: u64, is_retry: bool) -> Result<()> {
