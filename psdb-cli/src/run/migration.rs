@@ -28,7 +28,7 @@ impl Runner {
             Migrate::Switch { target, .. } => self.copy_or_switch(target, true).await,
             Migrate::Undo { target, .. } => {
                 let names = self.migration(target).await?.undo().await.map_err(resumable)?;
-                self.undone(&names, "the target has none of them")
+                self.undone(&names, "the target has no copy of them")
             }
             Migrate::ForceUndo { databases, .. } => {
                 let names = self.client().force_undo_migration(&databases).await;
