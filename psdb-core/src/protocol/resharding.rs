@@ -117,7 +117,12 @@ pub enum TransitRequest {
     /// Changes the shard.
     Step(TransitStep),
     /// Returns the next [`Unsent`] documents of a database or of its claims; linearizable.
-    Unsent(DatabaseId),
+    Unsent {
+        /// The database, or its claims.
+        database: DatabaseId,
+        /// How many documents the batch may have.
+        most: u32,
+    },
     /// Returns the totals of a database or of its claims, also while it is fenced; linearizable.
     Totals(DatabaseId),
     /// Takes a checkpoint, if the shard has only one replica.
@@ -221,7 +226,7 @@ pub struct Unsent {
     pub documents: Vec<Bytes>,
     /// The changed documents that do not exist any more.
     pub deleted: Vec<DocumentId>,
-    /// All documents that it has because they have changed.
+    /// Those of its documents and deletions that were noted as changed.
     pub changed: Vec<DocumentId>,
     /// How far the copy is with this batch.
     pub scanned: Scanned,

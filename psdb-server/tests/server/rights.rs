@@ -595,7 +595,12 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Reconfigure { epoch: Epoch(0), members: BTreeMap::new() }, ""),
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
         (ShardRequest::TakeOver, ""),
-        (ShardRequest::Transit(psdb::protocol::TransitRequest::Unsent(database).into()), ""),
+        (
+            ShardRequest::Transit(
+                psdb::protocol::TransitRequest::Unsent { database, most: 1 }.into(),
+            ),
+            "",
+        ),
         (ShardRequest::Migrate(Box::new(batch)), "admin"),
         (ShardRequest::IndexBefore { age: Duration::ZERO }, "all"),
         (ShardRequest::WhoLeads, "all"),

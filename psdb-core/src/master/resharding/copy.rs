@@ -1,7 +1,7 @@
 //! Copies a database to the shards of its target, beside its writers, and switches.
 //!
 //! ```text
-//! open the target ─► batches, with pauses ─► batches at once, until the target is close behind
+//! open the target ─► scan, with pauses ─► the changes, until the target is close behind
 //!                 ─► fence ─► the last batches ─► compare the totals ─► log the switch
 //! ```
 //! A *lane* is the documents, or the claims, of one shard of the source. The shards keep all
@@ -40,9 +40,15 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the source may be fenced before the switch.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// While others write to the database, a pause is this many times as long as the batch before it.
-const PAUSE_FACTOR: u32 = 4;
+const PAUSE_FACTOR: u32 = 2;
 /// The longest pause. A batch may be slow because a shard has lost its leader.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// How many documents the batches of a scan have. They grow, so that it is known whether others
+/// write before any batch is large.
+const FIRST_BATCH: u32 = 2;
+const LARGEST_BATCH: u32 = 8_192;
+/// How many changed documents a batch has. Each takes the target longer than one of a scan.
+const CHANGES: u32 = 2_000;
 /// How many batches are in memory at once.
 const BATCHES_AT_ONCE: usize = 8;
 /// After this many rounds in a row that have each taken all changes, the target is close behind.
@@ -121,7 +127,7 @@ impl<'a> DocumentCopy<'a> {
         self.reconciler.step_on(&self.source.info.shards, &leave, STEP_TIMEOUT).await?;
 
         // An earlier leader may have set a fence, and writers wait for it.
-        let mut passed = self.round().await?;
+        let mut passed = self.round(FIRST_BATCH).await?;
         if !passed.iter().any(|lane| lane.is_fenced) {
             self.scan(&mut passed).await?;
             self.checkpoint_target().await?;
@@ -142,16 +148,23 @@ impl<'a> DocumentCopy<'a> {
     /// Copies each document once. Other writers keep most of the time of the shards.
     async fn scan(&self, passed: &mut [Passed]) -> Result<()> {
         let env = &self.reconciler.env;
+        let (mut most, mut is_written) = (FIRST_BATCH, false);
         while !passed.iter().all(|lane| lane.is_scanned) {
-            let is_written = passed.iter().any(|lane| lane.has_changes);
-            for (lane, passed) in self.lanes.iter().zip(&mut *passed) {
+            most = (most * 2).min(LARGEST_BATCH);
+            let before: Vec<DatabaseTotals> = passed.iter().map(|lane| lane.totals).collect();
+            for (lane @ (shard, database), passed) in self.lanes.iter().copied().zip(&mut *passed) {
+                if passed.is_scanned {
+                    passed.totals = self.reconciler.totals(shard, database, STEP_TIMEOUT).await?;
+                    continue;
+                }
                 let begun = env.instant();
-                *passed = self.pass(*lane).await?;
-                if is_written && !passed.has_backlog {
+                *passed = self.pass(lane, most).await?;
+                if is_written {
                     let took = env.instant().elapsed_since(begun);
                     env.sleep((took * PAUSE_FACTOR).min(LONGEST_PAUSE)).await;
                 }
             }
+            is_written = passed.iter().map(|lane| lane.totals).ne(before);
         }
         Ok(())
     }
@@ -168,7 +181,7 @@ impl<'a> DocumentCopy<'a> {
     async fn catch_up(&self) -> Result<()> {
         let mut close = 0;
         while close < CLOSE_ROUNDS {
-            let passed = self.round().await?;
+            let passed = self.round(CHANGES).await?;
             if passed.iter().all(|lane| lane.is_complete() && !lane.has_changes) {
                 break;
             }
@@ -182,9 +195,9 @@ impl<'a> DocumentCopy<'a> {
         let (database, version) = (self.source.info.id, self.source.index_news.version);
         let fence = TransitStep::Fence { database, version };
         self.reconciler.step_on(&self.source.info.shards, &fence, STEP_TIMEOUT).await?;
-        let mut passed = self.round().await?;
+        let mut passed = self.round(CHANGES).await?;
         while !passed.iter().all(Passed::is_complete) {
-            passed = self.round().await?;
+            passed = self.round(CHANGES).await?;
         }
 
         let of_databases = passed.chunks(self.source.info.shards.len());
@@ -219,16 +232,16 @@ impl<'a> DocumentCopy<'a> {
     }
 
     /// Copies one batch of each lane.
-    async fn round(&self) -> Result<Vec<Passed>> {
-        let passes: Vec<_> = self.lanes.iter().map(|lane| self.pass(*lane)).collect();
+    async fn round(&self, most: u32) -> Result<Vec<Passed>> {
+        let passes: Vec<_> = self.lanes.iter().map(|lane| self.pass(*lane, most)).collect();
         stream::iter(passes).buffered(BATCHES_AT_ONCE).try_collect().await
     }
 
     /// Copies one batch. It is read again if one of an earlier leader has overtaken it.
-    async fn pass(&self, lane @ (shard, database): Lane) -> Result<Passed> {
+    async fn pass(&self, lane @ (shard, database): Lane, most: u32) -> Result<Passed> {
         loop {
-            let asking =
-                self.reconciler.transit(shard, TransitRequest::Unsent(database), STEP_TIMEOUT);
+            let request = TransitRequest::Unsent { database, most };
+            let asking = self.reconciler.transit(shard, request, STEP_TIMEOUT);
             let TransitResponse::Unsent(mut batch) = asking.await? else {
                 return Err(shard_calls::unexpected(shard));
             };

@@ -1,22 +1,27 @@
-//! Reads the next documents that the target of a resharding lacks: first those that have changed,
-//! and then the next ones in the order of their ids.
+//! Reads the next documents that the target of a resharding lacks: first all in the order of their
+//! ids, and then those that have changed behind that scan.
+//!
+//! The changes wait for the end of the scan. So a document that changes often is not copied each
+//! time, and a batch of changes falls on few pages of the target.
+
+use std::ops::Bound;
 
 use super::{Phase, has_ended, unsent_tree};
 use crate::protocol::{Scanned, Unsent};
 use crate::query::id_of;
-use crate::shard::ShardView;
+use crate::shard::{DatabaseView, ShardView};
+use crate::storage::Direction;
 use crate::types::{DatabaseId, DocumentId, LogIndex, Result};
 
-/// The most changed documents in a batch, and the most scanned ones.
-const BATCH_DOCUMENTS: usize = 2_000;
 /// A batch ends after the document with which it has this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
 impl ShardView {
-    /// The next batch of a database that is leaving. This is the state after the entry `as_of`.
-    pub(crate) fn unsent(&self, id: DatabaseId, as_of: LogIndex) -> Result<Unsent> {
+    /// The next batch of a database that is leaving, with at most `most` documents and as many
+    /// deletions. This is the state after the entry `as_of`.
+    pub(crate) fn unsent(&self, id: DatabaseId, as_of: LogIndex, most: usize) -> Result<Unsent> {
         let view = self.database(id)?;
-        let Phase::Leaving { scanned, is_fenced } = view.database().transit.phase.clone() else {
+        let Phase::Leaving { scanned, is_fenced } = &view.database().transit.phase else {
             return Err(has_ended());
         };
         let mut batch = Unsent {
@@ -24,19 +29,28 @@ impl ShardView {
             documents: Vec::new(),
             deleted: Vec::new(),
             changed: Vec::new(),
-            scanned,
+            scanned: Scanned::All,
             has_backlog: false,
-            is_fenced,
+            is_fenced: *is_fenced,
             totals: view.totals(),
         };
+        if *scanned != Scanned::All {
+            scan(&view, last_of(scanned), most, &mut batch)?;
+        }
 
-        let mut bytes = 0;
-        for entry in self.trees().iter(&unsent_tree(id)) {
-            if batch.changed.len() == BATCH_DOCUMENTS || bytes >= BATCH_BYTES {
-                return Ok(Unsent { has_backlog: true, ..batch });
-            }
+        // A batch of the scan has the changes in its own range already.
+        let is_of_scan = !batch.documents.is_empty();
+        let [low, high] =
+            [scanned, &batch.scanned].map(|it| last_of(it).filter(|_| is_of_scan).map(key_of));
+        let (low, high) = (
+            low.map_or(Bound::Unbounded, Bound::Excluded),
+            high.map_or(Bound::Unbounded, Bound::Included),
+        );
+        let (tree, mut bytes) = (unsent_tree(id), 0);
+        for entry in self.trees().range(&tree, low, high, Direction::Ascending).take(most) {
             let id = DocumentId::from(&*String::from_utf8_lossy(&entry?.0));
             match view.get(&id)? {
+                Some(_) if is_of_scan => {}
                 Some(document) => {
                     bytes += document.bytes().len();
                     batch.documents.push(document.into_bytes());
@@ -44,21 +58,42 @@ impl ShardView {
                 None => batch.deleted.push(id.clone()),
             }
             batch.changed.push(id);
-        }
-
-        let after = match &batch.scanned {
-            Scanned::Nothing => None,
-            Scanned::UpTo(last) => Some(last),
-            Scanned::All => return Ok(batch),
-        };
-        for (before, document) in view.documents(after).enumerate() {
-            let document = document?;
-            bytes += document.bytes().len();
-            batch.documents.push(document.bytes().clone());
-            if before + 1 == BATCH_DOCUMENTS || bytes >= BATCH_BYTES {
-                return Ok(Unsent { scanned: Scanned::UpTo(id_of(&document).into()), ..batch });
+            if bytes >= BATCH_BYTES {
+                break;
             }
         }
-        Ok(Unsent { scanned: Scanned::All, ..batch })
+        batch.has_backlog = self.trees().entries(&tree) > batch.changed.len() as u64;
+        Ok(batch)
     }
+}
+
+/// Puts the next documents into a batch, and notes where it stops before the end.
+fn scan(
+    view: &DatabaseView,
+    after: Option<&DocumentId>,
+    most: usize,
+    batch: &mut Unsent,
+) -> Result<()> {
+    let mut bytes = 0;
+    for document in view.documents(after) {
+        let document = document?;
+        bytes += document.bytes().len();
+        batch.documents.push(document.bytes().clone());
+        if batch.documents.len() >= most || bytes >= BATCH_BYTES {
+            batch.scanned = Scanned::UpTo(id_of(&document).into());
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn last_of(scanned: &Scanned) -> Option<&DocumentId> {
+    match scanned {
+        Scanned::UpTo(last) => Some(last),
+        Scanned::Nothing | Scanned::All => None,
+    }
+}
+
+fn key_of(id: &DocumentId) -> &[u8] {
+    id.as_str().as_bytes()
 }
