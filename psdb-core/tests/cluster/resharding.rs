@@ -255,11 +255,10 @@ async fn a_snapshot_that_cannot_follow_in_time_is_unavailable() {
     let stale = cluster.new_client();
     stale.snapshot([USERS]).await.expect("takes it");
     users.reshard(1).await.expect("reshards");
-    for node in ["master-1", "worker-2"] {
-        cluster.crash(node).await.expect("it exists");
-    }
+    cluster.crash("master-1").await.expect("it exists");
+    cluster.pause("worker-2").await.expect("it exists");
 
-    let error = stale.snapshot([USERS]).await.expect_err("a shard is down");
+    let error = stale.snapshot([USERS]).await.expect_err("a shard does not answer");
     assert!(matches!(error, Error::DeadlineExceeded { .. }), "{error:?}");
 }
 
