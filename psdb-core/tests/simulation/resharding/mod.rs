@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use psdb_core::client::Resharding;
 use psdb_core::testing::simulation::each_seed;
-use psdb_core::{Client, Error, World, simulate};
+use psdb_core::{Client, Database, Error, World, simulate};
 
 use crate::transactions::stage::{SHARDS, Stage};
 use crate::{eventually, feed, transactions};
@@ -51,14 +51,27 @@ pub(crate) async fn operate(stage: &Stage, names: &[String]) {
             1 => drop(client.move_leader(None, &format!("master-{}", 1 + stage.below(3))).await),
             choice => {
                 drop(database.begin_resharding(1 + stage.below(shards.into()) as u32).await);
+                if choice == 3 {
+                    await_end_of_copy(stage, &database).await;
+                }
                 stage.setting.pause(60).await;
-                if choice == 2 {
+                if matches!(choice, 2 | 3) {
                     drop(database.abort_resharding().await);
                 }
             }
         }
         stage.setting.pause(1_000).await;
         assert_exact(&database.resharding().await);
+    }
+}
+
+/// After this, an abort races with the switch.
+async fn await_end_of_copy(stage: &Stage, database: &Database) {
+    while let Ok(Resharding::Copying { copied, documents, .. }) = database.resharding().await
+        && copied < documents
+        && !stage.setting.is_over()
+    {
+        stage.setting.pause(10).await;
     }
 }
 

@@ -42,7 +42,13 @@ pub(super) async fn run(stage: &Stage) {
     database.insert_all(books).await.expect("inserts");
     let writes = Writes { stage, newest: Cell::default(), answered: RefCell::default() };
 
-    stage.under_faults(async |_, client| writes.use_once(&client).await, async {}).await;
+    let reader = async {
+        while stage.next_turn().await {
+            // A fault may refuse any of its requests.
+            drop(read_across_switch(stage).await);
+        }
+    };
+    stage.under_faults(async |_, client| writes.use_once(&client).await, reader).await;
     for _ in 0..20 {
         let write = 1 + stage.below(writes.newest.get());
         writes.send(&stage.client(), write, true).await.expect("a late retry gets its answer");
@@ -66,6 +72,22 @@ pub(super) async fn run(stage: &Stage) {
     println!("retries: {} of {} are answered", writes.answered.borrow().len(), writes.newest.get());
 }
 
+/// Writes to the new shards right after a switch, and reads with a client that knows the old ones.
+/// The clients of the workload cannot do that, since they wait at the fence then.
+async fn read_across_switch(stage: &Stage) -> Result<()> {
+    let (stale, newcomer) = (stage.setting.new_client(), stage.setting.new_client());
+    let before = stale.get_database(DATABASE).await?.id;
+    stale.database(DATABASE).count_all().await?;
+    while newcomer.get_database(DATABASE).await?.id == before && !stage.setting.is_over() {
+        stage.setting.pause(10).await;
+    }
+
+    let id = newcomer.database(DATABASE).insert_one(&json!({"writes": []})).await?.id;
+    let found = stale.database(DATABASE).get(&id).await?;
+    assert!(found.is_some(), "{id} was inserted, and a later read lacks it");
+    Ok(())
+}
+
 /// In how many documents a write leaves its number.
 fn documents_of(write: u64) -> u64 {
     if write % 6 < 4 { 1 } else { MANY }
@@ -79,25 +101,12 @@ impl Writes<'_> {
             let expiring = json!({"writes": [], "expires": Timestamp(soon).to_string()});
             return client.database(DATABASE).insert_one(&expiring).await.map(drop);
         }
-        if stage.one_in(4) {
-            return self.read_write_of_newcomer(client).await;
-        }
         if newest == 0 || stage.one_in(2) {
             self.newest.set(newest + 1);
             return self.send(client, newest + 1, false).await;
         }
         let back = stage.below(if stage.one_in(2) { newest.min(3) } else { newest });
         self.send(client, newest - back, true).await
-    }
-
-    /// A new client asks the masters for the shards, so it is the first to use those of a switch.
-    async fn read_write_of_newcomer(&self, client: &Client) -> Result<()> {
-        let stage = self.stage;
-        let newcomer = if stage.is_embedded { stage.client() } else { stage.setting.new_client() };
-        let id = newcomer.database(DATABASE).insert_one(&json!({"writes": []})).await?.id;
-        let found = client.database(DATABASE).get(&id).await?;
-        assert!(found.is_some(), "{id} was inserted, and a later read lacks it");
-        Ok(())
     }
 
     async fn send(&self, client: &Client, write: u64, is_retry: bool) -> Result<()> {
