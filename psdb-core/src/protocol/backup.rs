@@ -31,6 +31,11 @@ impl DatabaseTotals {
         DatabaseTotals { database, documents: 0, bytes: 0, digest: 0 }
     }
 
+    /// Whether both count the same documents, of whatever database.
+    pub(crate) fn has_documents_of(&self, other: &DatabaseTotals) -> bool {
+        *self == DatabaseTotals { database: self.database, ..*other }
+    }
+
     /// Counts one more document.
     pub fn add(&mut self, encoded: &[u8]) {
         self.documents += 1;

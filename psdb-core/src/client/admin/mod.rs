@@ -14,7 +14,7 @@ pub(super) mod lock;
 pub(super) mod node_disk;
 pub(super) mod own_databases;
 pub(super) mod problem;
-mod redefine;
+pub(super) mod redefine;
 pub(super) mod releases;
 mod resharding;
 pub(super) mod status;

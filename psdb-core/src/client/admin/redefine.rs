@@ -24,7 +24,7 @@ use crate::types::{Error, IndexName, Outcome, Result};
 const ATTEMPTS: usize = 3;
 
 /// A change of all definitions of a database. Applied a second time, it changes nothing.
-type Edit<'a> = dyn Fn(&mut Vec<IndexDefinition>) -> Result<()> + Sync + 'a;
+pub(crate) type Edit<'a> = dyn Fn(&mut Vec<IndexDefinition>) -> Result<()> + Sync + 'a;
 
 impl Database {
     /// Sets a unique index or a rule. When this succeeds, all documents satisfy it.

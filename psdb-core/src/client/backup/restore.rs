@@ -38,7 +38,7 @@ use crate::client::write::commits::Batch;
 use crate::client::{Client, Retention};
 use crate::codec::EncodedDocument;
 use crate::env::{Disk, EncryptionKey, RealDisk};
-use crate::protocol::{Commit, DatabaseTotals, Definition, IndexDefinition, SavedUsers, WriteOp};
+use crate::protocol::{Commit, Definition, IndexDefinition, SavedUsers, WriteOp};
 use crate::query::id_of;
 use crate::sharding::default_shards;
 use crate::sorted::{SortedMap, SortedSet};
@@ -521,7 +521,7 @@ impl Restore {
         let router = &self.client.router;
         let route = router.route(&saved.name, router.deadline(self.client.timeout)).await?;
         let found = totals_of(&self.client, &route.info, None).await?;
-        if found == (DatabaseTotals { database: found.database, ..saved.totals }) {
+        if found.has_documents_of(&saved.totals) {
             return Ok(());
         }
         Err(Error::NotReady {

@@ -3,15 +3,13 @@
 //! Invariant: a change succeeds only if no other caller has changed the mark since this one has
 //! read or written it. When it returns, all shards obey it or a later one.
 
+use crate::client::admin::redefine::Edit;
 use crate::client::{Client, Database};
 use crate::protocol::{
     DatabaseInfo, Definition, DefinitionName, IndexDefinition, MigrationMark, MigrationPhase,
     migration_overtaken,
 };
 use crate::types::Result;
-
-/// A change of all definitions of a database.
-pub(super) type Edit<'a> = dyn Fn(&mut Vec<IndexDefinition>) -> Result<()> + Sync + 'a;
 
 /// A database, as this caller has last read or changed it.
 pub(super) struct Marked {

@@ -137,7 +137,7 @@ impl Mirror {
         let info = &snapshot.route(self.source.name())?.info;
         let wanted = totals_of(&source, info, Some(snapshot.cluster_snapshot())).await?;
         let found = totals_of(&self.copy()?.database.client(), &route.info, None).await?;
-        if wanted != (DatabaseTotals { database: wanted.database, ..found }) {
+        if !found.has_documents_of(&wanted) {
             // This fails if the cause is another command.
             self.advance("").await?;
             let reason = format!(

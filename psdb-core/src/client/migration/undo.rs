@@ -15,9 +15,7 @@ use super::{Migration, choice, each, names_of};
 use crate::client::Client;
 use crate::client::backup::saved_tokens;
 use crate::client::backup::snapshot::totals_of;
-use crate::protocol::{
-    DatabaseTotals, IndexDefinition, MigrationMark, MigrationPhase, migration_overtaken,
-};
+use crate::protocol::{IndexDefinition, MigrationMark, MigrationPhase, migration_overtaken};
 use crate::transport::BoxFuture;
 use crate::types::{Error, PlantedBug, Result, is_planted};
 
@@ -96,8 +94,7 @@ impl Migration {
             let known = &source.info.indexes;
             let is_new = |it: &IndexDefinition| it.feed().is_none() && !known.contains(it);
             let has_new_definition = MigrationMark::without(&copy.info.indexes).iter().any(is_new);
-            if (has_new_definition
-                || wanted != DatabaseTotals { database: wanted.database, ..found })
+            if (has_new_definition || !found.has_documents_of(&wanted))
                 && !is_planted(PlantedBug::UndoDropsWrites)
             {
                 return Ok(Some(source.name()));
