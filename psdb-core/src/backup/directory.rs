@@ -20,6 +20,10 @@ const UNFINISHED: &str = ".part";
 /// A file with fewer unused bytes than this is always used again.
 const TOLERATED_UNUSED_BYTES: u64 = 1 << 20;
 
+/// How the URLs of storage begin that PSDB cannot write to.
+const OTHER_SCHEMES: [&str; 10] =
+    ["gs:", "gcs:", "az:", "azure:", "abfs:", "abfss:", "r2:", "http:", "https:", "sftp:"];
+
 /// A lock on a file. Dropping it releases the lock.
 type Held = Box<dyn Send + Sync>;
 
@@ -57,6 +61,11 @@ impl BackupDirectory {
         key: Option<&EncryptionKey>,
     ) -> Result<BackupDirectory> {
         let failed = |error: io::Error| storage_error("write to", path, &error);
+        if has_other_scheme(path) && disk.list(path).is_err() {
+            let advice = "it looks like a URL; name a directory, or s3://BUCKET/PATH with the \
+                          address of the storage in AWS_ENDPOINT_URL";
+            return refuse(path, advice);
+        }
         disk.create_dir_all(path).map_err(failed)?;
         let names = disk.list(path).map_err(failed)?;
         if let Some(foreign) = names.iter().find(|name| !is_known(name)) {
@@ -174,6 +183,11 @@ pub fn is_s3_url(directory: &Path) -> bool {
     let name = directory.to_string_lossy().to_ascii_lowercase();
     let name = name.trim_start_matches([' ', '\t', '"', '\'']);
     ["s3:/", "s3a:/", "s3n:/"].iter().any(|scheme| name.starts_with(scheme))
+}
+
+/// Whether a path was a URL of other storage. It may have been made absolute since.
+fn has_other_scheme(path: &Path) -> bool {
+    path.iter().any(|part| OTHER_SCHEMES.iter().any(|scheme| part.eq_ignore_ascii_case(scheme)))
 }
 
 /// Whether `blocks` are less than a quarter of a file.

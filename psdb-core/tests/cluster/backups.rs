@@ -443,6 +443,11 @@ async fn wrong_directories_are_refused() {
     let foreign = backup(&cluster, &disk).await.expect_err("it has other files");
     assert!(reason(foreign.clone()).contains("letter.txt"), "{foreign}");
     disk.remove(&path.join("letter.txt")).expect("removes");
+    for url in ["gs://backups/films", "/home/ada/HTTPS:/storage/backups"] {
+        let saving = cluster.client().backup_to(url).on_disk(Arc::new(disk.clone()));
+        let remote = saving.await.expect_err("it would be a local directory");
+        assert!(reason(remote.clone()).contains("looks like a URL"), "{remote}");
+    }
 
     backup(&cluster, &disk).await.expect("writes");
     let other = backup(&small().await, &disk).await.expect_err("it belongs to another cluster");
