@@ -195,7 +195,7 @@ fn run(
     let purges = links.retention.start(raft.clone(), log.clone(), applier.snapshots());
     let checkpoints = env.spawn(checkpoint_when_due(applier.clone(), raft.clone()));
     let compactor = Compactor::new(applier.clone());
-    let compactions = compactor.clone().run(raft.clone());
+    let compactions = compactor.clone().run(raft.clone(), home.pacer());
     let compactions = match home.key_rotation() {
         Some(rotation) => {
             let renewals = rotation.serve(group, compactor.clone());

@@ -45,6 +45,7 @@ use crate::raft::log::retention::Retention;
 use crate::raft::log::store::{REPLICA_SLOT, VOTE_SLOT};
 use crate::raft::network::Links;
 use crate::raft::network::addresses::Addresses;
+use crate::raft::state::compactor::pacer::Pacer;
 use crate::raft::state::home_lock::HomeLock;
 use crate::raft::state::level::Permitted;
 use crate::raft::state::raft_state::{RaftState, applied_of};
@@ -92,6 +93,7 @@ pub struct LogHome {
     permitted: Permitted,
     addresses: Addresses,
     repairs: Repairs,
+    pacer: Pacer,
     /// Whether the directory has the note [`LOST_REPLICAS_NOTE`].
     has_lost_replicas: Arc<AtomicBool>,
     log_scrub: Arc<OnceLock<Task<()>>>,
@@ -175,6 +177,7 @@ impl LogHome {
 
         let home = LogHome {
             env: env.clone(),
+            pacer: Pacer::new(env, &wal),
             wal,
             groups,
             cache,
@@ -248,6 +251,10 @@ impl LogHome {
     /// them. Call it before a master starts.
     pub fn hold_upgrade(&self) {
         self.permitted.hold(true);
+    }
+
+    pub(super) fn pacer(&self) -> Pacer {
+        self.pacer.clone()
     }
 
     /// Returns the groups that have a page file here.

@@ -37,8 +37,8 @@ use crate::raft::engine::{Answers, Batch, Entry, LogId, SnapshotMeta, snapshot_f
 use crate::storage::{Checkpoint, Draft, PAGE_BYTES, PageCache, Snapshot, StorageError, Store};
 use crate::types::{Feature, GroupId, LogIndex, Term, Timestamp};
 
-/// How many pages of dropped trees are freed with each round of entries, and before each
-/// checkpoint.
+/// How many pages of dropped trees are freed before each checkpoint, and at most with a round of
+/// entries. A round frees as many as it has copied, and leaves the rest to the compactor.
 const FREED_PER_ROUND: usize = 64;
 
 /// A checkpoint is due after this many bytes of log.
@@ -348,6 +348,7 @@ impl ReplicaState {
         // Without this view, pages that no reader uses are changed in place.
         *self.view.get_mut() = None;
 
+        let changed_before = self.trees.changed_pages();
         for entry in round.left.by_ref() {
             let log_id = entry.log_id;
             self.check_usable().map_err(|error| (log_id, error))?;
@@ -369,7 +370,9 @@ impl ReplicaState {
             }
         }
 
-        let freed = self.run_or_break(|replica| replica.trees.free_dropped(FREED_PER_ROUND));
+        let copied = self.trees.changed_pages().saturating_sub(changed_before) as usize;
+        let pages = copied.min(FREED_PER_ROUND);
+        let freed = self.run_or_break(|replica| replica.trees.free_dropped(pages));
         freed.map_err(|error| (self.raft_state.applied.unwrap_or_default(), error.into()))?;
         Ok(())
     }

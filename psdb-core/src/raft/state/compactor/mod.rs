@@ -4,7 +4,7 @@
 //! A page file does not shrink by itself: its free pages are used for the next writes to it. The
 //! compactor frees the rest of dropped trees, packs sparse leaves, and then moves pages
 //! (`storage::store::compact`). Each step locks the replica for itself, so entries wait for one
-//! step at most.
+//! step at most. Busy replicas pause between their steps (`pacer`), unless the disk is nearly full.
 //!
 //! | the replica | is compacted if this much of its file is unused | its leaves are packed |
 //! |---|---|---|
@@ -23,12 +23,14 @@
 //! finds the idle replicas.
 
 pub(super) mod closing;
+pub(in crate::raft) mod pacer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex as Turn;
 
+use self::pacer::Pacer;
 use super::applier::Applier;
 use super::give_back::{pages_in, step_pages};
 use super::integrity::Grade;
@@ -109,6 +111,8 @@ impl Threshold {
 pub(crate) struct Compactor {
     applier: Applier,
     turn: Arc<Turn<Option<IdleLook>>>,
+    /// Only the clone that compacts the busy replica has it.
+    pacer: Option<Pacer>,
 }
 
 /// The replica as it was after its file was last looked at because it was idle.
@@ -121,11 +125,12 @@ struct IdleLook {
 
 impl Compactor {
     pub(crate) fn new(applier: Applier) -> Compactor {
-        Compactor { applier, turn: Arc::default() }
+        Compactor { applier, turn: Arc::default(), pacer: None }
     }
 
     /// Compacts the page file whenever so much of it is free that this cannot wait for idle time.
-    pub(crate) async fn run(self, raft: Raft) {
+    pub(crate) async fn run(mut self, raft: Raft, pacer: Pacer) {
+        self.pacer = Some(pacer);
         let applier = &self.applier;
         let env = &applier.place().env;
         let is_due = || {
@@ -298,8 +303,20 @@ impl Compactor {
 
     async fn free_dropped(&self) -> Result<(), StateError> {
         let step = |trees: &mut Store| trees.free_dropped(STEP_PAGES);
-        while self.applier.move_pages(step).await? == Some(true) {}
+        while self.paced(self.applier.move_pages(step)).await? == Some(true) {}
         Ok(())
+    }
+
+    /// Takes one step of the work.
+    async fn paced<T>(&self, step: impl Future<Output = T>) -> T {
+        match self.pacer.as_ref().filter(|_| !self.applier.is_disk_full()) {
+            Some(pacer) => pacer.step(step).await,
+            None => step.await,
+        }
+    }
+
+    async fn checkpoints(&self, times: usize) -> Result<(), StateError> {
+        self.paced(self.applier.checkpoint_again(times)).await
     }
 
     /// Moves pages and cuts the file, if enough pages are free and as long as the replica runs.
@@ -313,7 +330,7 @@ impl Compactor {
         }
 
         // Checkpoints make freed pages usable. Then pages move from the end of the file to these.
-        applier.checkpoint_again(2).await?;
+        self.checkpoints(2).await?;
         let waits_for_room = applier.waits_for_room();
         let begin = move |trees: &mut Store| {
             let walk = trees.begin_compaction()?;
@@ -321,14 +338,16 @@ impl Compactor {
             let is_needed = is_hoarded(available + retired, room) || waits_for_room;
             Ok((walk, threshold.is_met(available, all) || is_needed && available > 0))
         };
-        let Some((walk, true)) = applier.move_pages(begin).await? else { return Ok(()) };
+        let Some((walk, true)) = self.paced(applier.move_pages(begin)).await? else {
+            return Ok(());
+        };
         self.finish(walk).await?;
 
         // After more checkpoints the end of the file is free, and can be cut off.
-        applier.checkpoint_again(CHECKPOINTS_BEFORE_CUT).await?;
+        self.checkpoints(CHECKPOINTS_BEFORE_CUT).await?;
         let cut = || applier.move_pages_then(|trees| trees.begin_cut(STEP_PAGES), Cut::finish);
-        while cut().await? == Some(true) {}
-        applier.checkpoint_again(1).await
+        while self.paced(cut()).await? == Some(true) {}
+        self.checkpoints(1).await
     }
 
     /// Takes the steps of a walk, as long as the replica runs and the disk has room.
@@ -355,7 +374,8 @@ impl Compactor {
             let step = move |trees: &mut Store| {
                 Ok((take_step(trees, &mut walk)?, walk, trees.changed_pages()))
             };
-            let Some((has_more, rest, changed)) = applier.move_pages(step).await? else {
+            let Some((has_more, rest, changed)) = self.paced(applier.move_pages(step)).await?
+            else {
                 return Ok((None, false));
             };
             walk = rest;
@@ -363,7 +383,7 @@ impl Compactor {
                 return Ok((None, walk.has_passed_all()));
             }
             if walk.is_relocating() && changed >= UNSYNCED_PAGES {
-                applier.checkpoint_again(1).await?;
+                self.checkpoints(1).await?;
             }
         }
     }
