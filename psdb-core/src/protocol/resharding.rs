@@ -230,8 +230,8 @@ pub struct Unsent {
     pub changed: Vec<DocumentId>,
     /// How far the copy is with this batch.
     pub scanned: Scanned,
-    /// Whether more changed documents wait.
-    pub has_backlog: bool,
+    /// How many more changed documents wait.
+    pub backlog: u64,
     /// Whether the source is fenced.
     pub is_fenced: bool,
     /// The totals of the source.

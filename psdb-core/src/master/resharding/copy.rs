@@ -1,7 +1,7 @@
 //! Copies a database to the shards of its target, beside its writers, and switches.
 //!
 //! ```text
-//! open the target ─► scan, with pauses ─► the changes, until the target is close behind
+//! open the target ─► scan ─► the changes (`pace`), until the target is close behind
 //!                 ─► fence ─► the last batches ─► compare the totals ─► log the switch
 //! ```
 //! A *lane* is the documents, or the claims, of one shard of the source. The shards keep all
@@ -19,7 +19,9 @@ use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::not_exact;
+use super::pace::{Chase, Pace, Round};
 use crate::codec::EncodedDocument;
+use crate::env::Instant;
 use crate::master::reconciler::Reconciler;
 use crate::metadata::{Command, DatabaseRecord};
 use crate::protocol::{
@@ -39,20 +41,14 @@ use crate::types::{
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the source may be fenced before the switch.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// While others write to the database, a pause is this many times as long as the batch before it.
-const PAUSE_FACTOR: u32 = 2;
 /// The longest pause. A batch may be slow because a shard has lost its leader.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// How many documents the batches of a scan have. They grow, so that it is known whether others
 /// write before any batch is large.
 const FIRST_BATCH: u32 = 2;
 const LARGEST_BATCH: u32 = 8_192;
-/// How many changed documents a batch has. Each takes the target longer than one of a scan.
-const CHANGES: u32 = 2_000;
-/// How many batches are in memory at once.
-const BATCHES_AT_ONCE: usize = 8;
-/// After this many rounds in a row that have each taken all changes, the target is close behind.
-const CLOSE_ROUNDS: u32 = 3;
+/// How many documents a batch has while others write. A write waits for the batch before it.
+const SMALL_BATCH: u32 = 1_024;
 
 /// A shard of the source, and the database of the documents or of the claims.
 type Lane = (ShardId, DatabaseId);
@@ -69,8 +65,8 @@ pub(in crate::master) struct DocumentCopy<'a> {
 /// What the source has said with a batch.
 struct Passed {
     is_scanned: bool,
-    has_changes: bool,
-    has_backlog: bool,
+    changes: u64,
+    backlog: u64,
     is_fenced: bool,
     totals: DatabaseTotals,
 }
@@ -78,7 +74,7 @@ struct Passed {
 impl Passed {
     /// Whether the target has all that the lane had when the batch was read.
     fn is_complete(&self) -> bool {
-        self.is_scanned && !self.has_backlog
+        self.is_scanned && self.backlog == 0
     }
 }
 
@@ -127,7 +123,7 @@ impl<'a> DocumentCopy<'a> {
         self.reconciler.step_on(&self.source.info.shards, &leave, STEP_TIMEOUT).await?;
 
         // An earlier leader may have set a fence, and writers wait for it.
-        let mut passed = self.round(FIRST_BATCH).await?;
+        let mut passed = self.round(FIRST_BATCH, Pace::FASTEST).await?;
         if !passed.iter().any(|lane| lane.is_fenced) {
             self.scan(&mut passed).await?;
             self.checkpoint_target().await?;
@@ -150,7 +146,7 @@ impl<'a> DocumentCopy<'a> {
         let env = &self.reconciler.env;
         let (mut most, mut is_written) = (FIRST_BATCH, false);
         while !passed.iter().all(|lane| lane.is_scanned) {
-            most = (most * 2).min(LARGEST_BATCH);
+            most = (most * 2).min(if is_written { SMALL_BATCH } else { LARGEST_BATCH });
             let before: Vec<DatabaseTotals> = passed.iter().map(|lane| lane.totals).collect();
             for (lane @ (shard, database), passed) in self.lanes.iter().copied().zip(&mut *passed) {
                 if passed.is_scanned {
@@ -160,13 +156,18 @@ impl<'a> DocumentCopy<'a> {
                 let begun = env.instant();
                 *passed = self.pass(lane, most).await?;
                 if is_written {
-                    let took = env.instant().elapsed_since(begun);
-                    env.sleep((took * PAUSE_FACTOR).min(LONGEST_PAUSE)).await;
+                    self.pause(begun).await;
                 }
             }
             is_written = passed.iter().map(|lane| lane.totals).ne(before);
         }
         Ok(())
+    }
+
+    /// Leaves the writers alone for as long as a batch has taken.
+    async fn pause(&self, begun: Instant) {
+        let env = &self.reconciler.env;
+        env.sleep(env.instant().elapsed_since(begun).min(LONGEST_PAUSE)).await;
     }
 
     /// Keeps the copied documents, if a node loses its log after the source has dropped them.
@@ -179,15 +180,15 @@ impl<'a> DocumentCopy<'a> {
 
     /// Copies changes, until so few are left that writers can wait for them.
     async fn catch_up(&self) -> Result<()> {
-        let mut close = 0;
-        while close < CLOSE_ROUNDS {
-            let passed = self.round(CHANGES).await?;
-            if passed.iter().all(|lane| lane.is_complete() && !lane.has_changes) {
-                break;
+        let mut chase = Chase::new();
+        loop {
+            let passed = self.round(SMALL_BATCH, chase.pace()).await?;
+            let copied = passed.iter().map(|lane| lane.changes).sum();
+            let left = passed.iter().map(|lane| lane.backlog).sum();
+            if chase.ends_with(Round { copied, left }) {
+                return Ok(());
             }
-            close = if passed.iter().all(Passed::is_complete) { close + 1 } else { 0 };
         }
-        Ok(())
     }
 
     /// Fences the source, copies the rest, and compares.
@@ -195,9 +196,9 @@ impl<'a> DocumentCopy<'a> {
         let (database, version) = (self.source.info.id, self.source.index_news.version);
         let fence = TransitStep::Fence { database, version };
         self.reconciler.step_on(&self.source.info.shards, &fence, STEP_TIMEOUT).await?;
-        let mut passed = self.round(CHANGES).await?;
+        let mut passed = self.round(SMALL_BATCH, Pace::FASTEST).await?;
         while !passed.iter().all(Passed::is_complete) {
-            passed = self.round(CHANGES).await?;
+            passed = self.round(SMALL_BATCH, Pace::FASTEST).await?;
         }
 
         let of_databases = passed.chunks(self.source.info.shards.len());
@@ -232,9 +233,17 @@ impl<'a> DocumentCopy<'a> {
     }
 
     /// Copies one batch of each lane.
-    async fn round(&self, most: u32) -> Result<Vec<Passed>> {
-        let passes: Vec<_> = self.lanes.iter().map(|lane| self.pass(*lane, most)).collect();
-        stream::iter(passes).buffered(BATCHES_AT_ONCE).try_collect().await
+    async fn round(&self, most: u32, pace: Pace) -> Result<Vec<Passed>> {
+        let pass = |lane| async move {
+            let begun = self.reconciler.env.instant();
+            let passed = self.pass(lane, most).await?;
+            if pace.pauses && passed.changes > 0 {
+                self.pause(begun).await;
+            }
+            Ok(passed)
+        };
+        let passes: Vec<_> = self.lanes.iter().copied().map(pass).collect();
+        stream::iter(passes).buffered(pace.lanes_at_once).try_collect().await
     }
 
     /// Copies one batch. It is read again if one of an earlier leader has overtaken it.
@@ -251,9 +260,9 @@ impl<'a> DocumentCopy<'a> {
                 delivered => delivered?,
             }
 
-            let Unsent { as_of, changed, scanned, has_backlog, is_fenced, totals, .. } = batch;
-            let (is_scanned, has_changes) = (scanned == Scanned::All, !changed.is_empty());
-            let passed = Passed { is_scanned, has_changes, has_backlog, is_fenced, totals };
+            let Unsent { as_of, changed, scanned, backlog, is_fenced, totals, .. } = batch;
+            let (is_scanned, changes) = (scanned == Scanned::All, changed.len() as u64);
+            let passed = Passed { is_scanned, changes, backlog, is_fenced, totals };
             // Writers need not wait for the note on the last batch.
             if !(is_empty || is_fenced && passed.is_complete()) {
                 let version = self.source.index_news.version;

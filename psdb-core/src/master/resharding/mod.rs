@@ -4,10 +4,12 @@
 //! without its caller, and under the next leader.
 //!
 //! - `copy`: copies the documents, fences the source, and switches.
+//! - `pace`: decides how fast the changes are copied.
 //!
 //! **See also:** `metadata::resharding` and `metadata::growth` for the state.
 
 mod copy;
+mod pace;
 
 use std::time::Duration;
 

@@ -30,7 +30,7 @@ impl ShardView {
             deleted: Vec::new(),
             changed: Vec::new(),
             scanned: Scanned::All,
-            has_backlog: false,
+            backlog: 0,
             is_fenced: *is_fenced,
             totals: view.totals(),
         };
@@ -62,7 +62,7 @@ impl ShardView {
                 break;
             }
         }
-        batch.has_backlog = self.trees().entries(&tree) > batch.changed.len() as u64;
+        batch.backlog = self.trees().entries(&tree).saturating_sub(batch.changed.len() as u64);
         Ok(batch)
     }
 }
