@@ -19,6 +19,8 @@ const WRITERS: u64 = 64;
 const USUAL: Duration = Duration::from_secs(30);
 /// For how long after the switch a pause still counts.
 const AFTERWARDS: Duration = Duration::from_secs(3);
+/// No write should take longer. Those that take half as long are printed.
+const LONGEST_WRITE: Duration = Duration::from_millis(500);
 
 /// What all writers count.
 #[derive(Default)]
@@ -97,7 +99,7 @@ async fn measure(options: &Options) {
     report.at_most(
         "longest write, ms",
         during.longest.max(after.longest).as_millis() as f64,
-        500.0,
+        LONGEST_WRITE.as_millis() as f64,
     );
     report.ratio_at_least("rate, resharding / before", during.per_second / usual.per_second, 0.7);
     report.print_goals();
@@ -123,6 +125,7 @@ async fn versions_in(people: &Database) -> Versions {
 
 /// Of ten writes, one inserts a person, one gives a person another address, and eight count up.
 async fn write(people: Database, documents: u64, counts: Arc<Counts>) {
+    let start = Instant::now();
     while !counts.is_over.load(Relaxed) {
         let call = counts.begun.fetch_add(1, Relaxed);
         let known = id(call.wrapping_mul(0x9e37_79b9_7f4a_7c15) % documents);
@@ -135,7 +138,11 @@ async fn write(people: Database, documents: u64, counts: Arc<Counts>) {
                 .map(drop),
             _ => people.update_one(&known, "lambda d: {'visits': d['visits'] + 1}").await.map(drop),
         };
-        counts.longest_micros.fetch_max(begun.elapsed().as_micros() as u64, Relaxed);
+        let took = begun.elapsed();
+        counts.longest_micros.fetch_max(took.as_micros() as u64, Relaxed);
+        if took > LONGEST_WRITE / 2 {
+            eprintln!("at {:.1?}, write {call} took {took:.0?}", begun - start);
+        }
         match written {
             Ok(()) => counts.written.fetch_add(1, Relaxed),
             Err(error) => {
