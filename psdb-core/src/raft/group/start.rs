@@ -151,7 +151,8 @@ async fn recover(
         answers: config.answers_per_session,
         bytes: config.session_bytes,
     };
-    let applier = Applier::load(kind, place, home.lock(), limits, log.clone()).await?;
+    let applier =
+        Applier::load(kind, place, (home.lock(), home.pacer()), limits, log.clone()).await?;
     check_continuous(group, &applier, &recovered)?;
     Ok((recovered, log, applier))
 }
@@ -195,7 +196,7 @@ fn run(
     let purges = links.retention.start(raft.clone(), log.clone(), applier.snapshots());
     let checkpoints = env.spawn(checkpoint_when_due(applier.clone(), raft.clone()));
     let compactor = Compactor::new(applier.clone());
-    let compactions = compactor.clone().run(raft.clone(), home.pacer());
+    let compactions = compactor.clone().run(raft.clone());
     let compactions = match home.key_rotation() {
         Some(rotation) => {
             let renewals = rotation.serve(group, compactor.clone());

@@ -9,6 +9,7 @@ pub(super) mod label;
 pub(super) mod level;
 mod log_clock;
 pub(super) mod machine;
+pub(super) mod pacer;
 pub(super) mod panic_guard;
 pub(super) mod raft_state;
 pub(super) mod replica;

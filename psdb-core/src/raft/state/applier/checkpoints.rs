@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 
 use super::{Applier, Shared, index_of, public_error};
 use crate::raft::engine::{LogId, SnapshotMeta};
 use crate::raft::state::compactor::closing::{compact_closed, shrink_in_memory};
+use crate::raft::state::pacer::Pacer;
 use crate::raft::state::replica::{FrozenState, ReplicaState};
 use crate::raft::state::state_machine::StateError;
 use crate::storage::{self, StorageError};
@@ -46,7 +48,7 @@ impl Applier {
     /// Takes `times` checkpoints, even if nothing has changed.
     pub(crate) async fn checkpoint_again(&self, times: usize) -> Result<(), StateError> {
         for _ in 0..times {
-            match self.checkpoint(ReplicaState::freeze_again).await {
+            match self.checkpoint(ReplicaState::freeze_again, None).await {
                 Err(StateError::Storage(StorageError::Closed)) => return Ok(()),
                 done => done?,
             }
@@ -70,12 +72,17 @@ impl Applier {
     }
 
     /// Waits for its turn, then writes the checkpoint that `freeze` returns, if it returns one.
-    pub(super) async fn checkpoint(&self, freeze: Freeze) -> Result<(), StateError> {
+    pub(super) async fn checkpoint(
+        &self,
+        freeze: Freeze,
+        pacer: Option<&Pacer>,
+    ) -> Result<(), StateError> {
         let turn = self.0.checkpoint_turn.clone().lock_owned().await;
+        let node_turn = OptionFuture::from(pacer.map(Pacer::checkpoint_turn)).await;
         let shared = self.0.clone();
         let work = move || {
-            // If the caller gives up, the work goes on. So the work itself holds the turn.
-            let _turn = turn;
+            // If the caller gives up, the work goes on. So the work itself holds the turns.
+            let _turns = (turn, node_turn);
             shared.checkpoint(freeze)
         };
         self.0.place.env.blocking(work).await

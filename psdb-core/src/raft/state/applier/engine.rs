@@ -98,7 +98,7 @@ impl RaftSnapshotBuilder<Engine> for Applier {
     async fn build_snapshot(&mut self) -> Result<Snapshot, EngineError> {
         let is_halted = || self.0.integrity.grade() == Grade::Halted;
         if !is_halted()
-            && let Err(error) = self.checkpoint(ReplicaState::freeze).await
+            && let Err(error) = self.checkpoint(ReplicaState::freeze, self.pacer()).await
             && !self.note_error(&error)
         {
             return Err(StorageIOError::write_snapshot(None, cause(&error)).into());

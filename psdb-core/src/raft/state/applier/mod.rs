@@ -30,7 +30,8 @@
 //!    entries stay in the log until [`Applier::replace`] applies them to a new page file.
 //! 2. A snapshot is reported as built or installed only when its checkpoint is durable.
 //! 3. The log is purged only up to the older of the two checkpoints that recovery could choose.
-//! 4. One checkpoint is written at a time, and none while a snapshot is installed.
+//! 4. One checkpoint is written at a time, and none while a snapshot is installed. Those of the
+//!    engine also wait for those of other replicas (`pacer`).
 //! 5. All work on the page file holds the lock of the [`LogHome`](crate::raft::LogHome). After
 //!    [`Applier::close`] there is no such work.
 //! 6. A checkpoint for which the disk has no space is left out. The log keeps its entries.
@@ -56,6 +57,7 @@ use super::home_lock::HomeLock;
 use super::integrity::{Grade, Integrity};
 use super::log_clock::LogClock;
 use super::machine::{Machine, MachineKind, MachineView};
+use super::pacer::Pacer;
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, Digests, ReplicaPlace, ReplicaState};
 use super::scope::ScopedId;
@@ -109,6 +111,7 @@ struct Shared {
     /// How many bytes of entries came on a nearly full disk, since they last caused a checkpoint.
     paced_bytes: AtomicU64,
     home_lock: HomeLock,
+    pacer: Pacer,
     /// Why the replica stopped, if its storage failed.
     failure: watch::Sender<Option<Error>>,
     panic_guard: PanicGuard,
@@ -201,7 +204,7 @@ impl Applier {
     pub(crate) async fn load(
         kind: MachineKind,
         place: ReplicaPlace,
-        home_lock: HomeLock,
+        (home_lock, pacer): (HomeLock, Pacer),
         limits: SessionLimits,
         log: LogStore,
     ) -> Result<Self, Error> {
@@ -256,6 +259,7 @@ impl Applier {
             log_clock: LogClock::new(&env, log.last_index()),
             log,
             home_lock,
+            pacer,
             failure: watch::Sender::new(None),
             panic_guard: PanicGuard::default(),
         })))
@@ -411,6 +415,11 @@ impl Applier {
     /// Returns whether the disk is so full that only deletions are allowed.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.0.log.is_disk_full()
+    }
+
+    /// Returns the pacer of the node, unless its disk is so full that nothing may wait.
+    pub(super) fn pacer(&self) -> Option<&Pacer> {
+        (!self.is_disk_full()).then_some(&self.0.pacer)
     }
 
     /// Runs a step that only changes where pages are. Returns `None` if the replica has stopped.

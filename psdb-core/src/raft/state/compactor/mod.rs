@@ -23,14 +23,12 @@
 //! finds the idle replicas.
 
 pub(super) mod closing;
-pub(in crate::raft) mod pacer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex as Turn;
 
-use self::pacer::Pacer;
 use super::applier::Applier;
 use super::give_back::{pages_in, step_pages};
 use super::integrity::Grade;
@@ -111,8 +109,8 @@ impl Threshold {
 pub(crate) struct Compactor {
     applier: Applier,
     turn: Arc<Turn<Option<IdleLook>>>,
-    /// Only the clone that compacts the busy replica has it.
-    pacer: Option<Pacer>,
+    /// Whether this is the clone that compacts the busy replica.
+    is_paced: bool,
 }
 
 /// The replica as it was after its file was last looked at because it was idle.
@@ -125,12 +123,12 @@ struct IdleLook {
 
 impl Compactor {
     pub(crate) fn new(applier: Applier) -> Compactor {
-        Compactor { applier, turn: Arc::default(), pacer: None }
+        Compactor { applier, turn: Arc::default(), is_paced: false }
     }
 
     /// Compacts the page file whenever so much of it is free that this cannot wait for idle time.
-    pub(crate) async fn run(mut self, raft: Raft, pacer: Pacer) {
-        self.pacer = Some(pacer);
+    pub(crate) async fn run(mut self, raft: Raft) {
+        self.is_paced = true;
         let applier = &self.applier;
         let env = &applier.place().env;
         let is_due = || {
@@ -309,7 +307,7 @@ impl Compactor {
 
     /// Takes one step of the work.
     async fn paced<T>(&self, step: impl Future<Output = T>) -> T {
-        match self.pacer.as_ref().filter(|_| !self.applier.is_disk_full()) {
+        match self.applier.pacer().filter(|_| self.is_paced) {
             Some(pacer) => pacer.step(step).await,
             None => step.await,
         }

@@ -1,12 +1,13 @@
-//! Keeps the compactions of a node's busy replicas from slowing its writers down.
+//! Keeps the upkeep of a node's page files from slowing its writers down.
 //!
-//! Many replicas need one at the same moment when a large database is dropped, cleared or
-//! resharded. They take their steps in turns. While the node logs writes, a pause follows each.
+//! The shards of a database get equal shares of its writes, so their checkpoints are due at the
+//! same moment. So are their compactions, when it is dropped, cleared or resharded. Both take
+//! turns. While the node logs writes, a pause follows each step of a compaction.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Mutex as Turn;
+use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 
 use crate::env::Env;
 use crate::storage::Wal;
@@ -20,18 +21,29 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Pacer {
     env: Env,
     wal: Wal,
+    checkpoints: Arc<Turn<()>>,
     /// Has the bytes that the log had written after the last step.
-    turn: Arc<Turn<u64>>,
+    steps: Arc<Turn<u64>>,
 }
 
 impl Pacer {
     pub(crate) fn new(env: &Env, wal: &Wal) -> Pacer {
-        Pacer { env: env.clone(), wal: wal.clone(), turn: Arc::default() }
+        Pacer {
+            env: env.clone(),
+            wal: wal.clone(),
+            checkpoints: Arc::default(),
+            steps: Arc::default(),
+        }
     }
 
-    /// Takes a step when it is its turn.
+    /// Waits until no other replica writes a checkpoint that could have waited.
+    pub(super) async fn checkpoint_turn(&self) -> OwnedMutexGuard<()> {
+        self.checkpoints.clone().lock_owned().await
+    }
+
+    /// Takes a step of a compaction when it is its turn.
     pub(super) async fn step<T>(&self, step: impl Future<Output = T>) -> T {
-        let mut logged = self.turn.lock().await;
+        let mut logged = self.steps.lock().await;
         let begun = self.env.instant();
         let ended = step.await;
         let took = self.env.instant().elapsed_since(begun);
