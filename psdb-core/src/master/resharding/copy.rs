@@ -21,7 +21,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use super::not_exact;
 use super::pace::{Chase, Pace, Round};
 use crate::codec::EncodedDocument;
-use crate::env::Instant;
 use crate::master::reconciler::Reconciler;
 use crate::metadata::{Command, DatabaseRecord};
 use crate::protocol::{
@@ -41,14 +40,16 @@ use crate::types::{
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the source may be fenced before the switch.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// While others write to the database, a pause is this many times as long as the batch before it.
+const PAUSE_FACTOR: u32 = 2;
 /// The longest pause. A batch may be slow because a shard has lost its leader.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// How many documents the batches of a scan have. They grow, so that it is known whether others
 /// write before any batch is large.
 const FIRST_BATCH: u32 = 2;
 const LARGEST_BATCH: u32 = 8_192;
-/// How many documents a batch has while others write. A write waits for the batch before it.
-const SMALL_BATCH: u32 = 1_024;
+/// How many changed documents a batch has. Each takes the target longer than one of a scan.
+const CHANGES: u32 = 4_096;
 
 /// A shard of the source, and the database of the documents or of the claims.
 type Lane = (ShardId, DatabaseId);
@@ -143,31 +144,21 @@ impl<'a> DocumentCopy<'a> {
 
     /// Copies each document once. Other writers keep most of the time of the shards.
     async fn scan(&self, passed: &mut [Passed]) -> Result<()> {
-        let env = &self.reconciler.env;
-        let (mut most, mut is_written) = (FIRST_BATCH, false);
+        let (mut most, mut pace) = (FIRST_BATCH, Pace::FASTEST);
         while !passed.iter().all(|lane| lane.is_scanned) {
-            most = (most * 2).min(if is_written { SMALL_BATCH } else { LARGEST_BATCH });
+            most = (most * 2).min(LARGEST_BATCH);
             let before: Vec<DatabaseTotals> = passed.iter().map(|lane| lane.totals).collect();
             for (lane @ (shard, database), passed) in self.lanes.iter().copied().zip(&mut *passed) {
                 if passed.is_scanned {
                     passed.totals = self.reconciler.totals(shard, database, STEP_TIMEOUT).await?;
                     continue;
                 }
-                let begun = env.instant();
-                *passed = self.pass(lane, most).await?;
-                if is_written {
-                    self.pause(begun).await;
-                }
+                *passed = self.paced_pass(lane, most, pace).await?;
             }
-            is_written = passed.iter().map(|lane| lane.totals).ne(before);
+            let is_written = passed.iter().map(|lane| lane.totals).ne(before);
+            pace = if is_written { Pace::SLOWEST } else { Pace::FASTEST };
         }
         Ok(())
-    }
-
-    /// Leaves the writers alone for as long as a batch has taken.
-    async fn pause(&self, begun: Instant) {
-        let env = &self.reconciler.env;
-        env.sleep(env.instant().elapsed_since(begun).min(LONGEST_PAUSE)).await;
     }
 
     /// Keeps the copied documents, if a node loses its log after the source has dropped them.
@@ -182,7 +173,7 @@ impl<'a> DocumentCopy<'a> {
     async fn catch_up(&self) -> Result<()> {
         let mut chase = Chase::new();
         loop {
-            let passed = self.round(SMALL_BATCH, chase.pace()).await?;
+            let passed = self.round(CHANGES, chase.pace()).await?;
             let copied = passed.iter().map(|lane| lane.changes).sum();
             let left = passed.iter().map(|lane| lane.backlog).sum();
             if chase.ends_with(Round { copied, left }) {
@@ -196,9 +187,9 @@ impl<'a> DocumentCopy<'a> {
         let (database, version) = (self.source.info.id, self.source.index_news.version);
         let fence = TransitStep::Fence { database, version };
         self.reconciler.step_on(&self.source.info.shards, &fence, STEP_TIMEOUT).await?;
-        let mut passed = self.round(SMALL_BATCH, Pace::FASTEST).await?;
+        let mut passed = self.round(CHANGES, Pace::FASTEST).await?;
         while !passed.iter().all(Passed::is_complete) {
-            passed = self.round(SMALL_BATCH, Pace::FASTEST).await?;
+            passed = self.round(CHANGES, Pace::FASTEST).await?;
         }
 
         let of_databases = passed.chunks(self.source.info.shards.len());
@@ -234,20 +225,23 @@ impl<'a> DocumentCopy<'a> {
 
     /// Copies one batch of each lane.
     async fn round(&self, most: u32, pace: Pace) -> Result<Vec<Passed>> {
-        let pass = |lane| async move {
-            let begun = self.reconciler.env.instant();
-            let passed = self.pass(lane, most).await?;
-            if pace.pauses && passed.changes > 0 {
-                self.pause(begun).await;
-            }
-            Ok(passed)
-        };
-        let passes: Vec<_> = self.lanes.iter().copied().map(pass).collect();
-        stream::iter(passes).buffered(pace.lanes_at_once).try_collect().await
+        let pass = |lane: &Lane| self.paced_pass(*lane, most, pace);
+        let passes: Vec<_> = self.lanes.iter().map(pass).collect();
+        stream::iter(passes).buffered(pace.lanes_at_once()).try_collect().await
+    }
+
+    async fn paced_pass(&self, lane: Lane, most: u32, pace: Pace) -> Result<Passed> {
+        let env = &self.reconciler.env;
+        let begun = env.instant();
+        let passed = self.pass(lane, most, pace).await?;
+        if pace.pauses && (passed.changes > 0 || !passed.is_scanned) {
+            env.sleep((env.instant().elapsed_since(begun) * PAUSE_FACTOR).min(LONGEST_PAUSE)).await;
+        }
+        Ok(passed)
     }
 
     /// Copies one batch. It is read again if one of an earlier leader has overtaken it.
-    async fn pass(&self, lane @ (shard, database): Lane, most: u32) -> Result<Passed> {
+    async fn pass(&self, lane @ (shard, database): Lane, most: u32, pace: Pace) -> Result<Passed> {
         loop {
             let request = TransitRequest::Unsent { database, most };
             let asking = self.reconciler.transit(shard, request, STEP_TIMEOUT);
@@ -255,7 +249,7 @@ impl<'a> DocumentCopy<'a> {
                 return Err(shard_calls::unexpected(shard));
             };
             let is_empty = batch.documents.is_empty() && batch.deleted.is_empty();
-            match self.deliver(lane, &mut batch).await {
+            match self.deliver(lane, &mut batch, pace).await {
                 Err(Error::TransactionConflict { .. }) if self.is_current() => continue,
                 delivered => delivered?,
             }
@@ -274,7 +268,7 @@ impl<'a> DocumentCopy<'a> {
     }
 
     /// Takes the documents out of a batch, and stores each on its shard of the target.
-    async fn deliver(&self, (from, database): Lane, batch: &mut Unsent) -> Result<()> {
+    async fn deliver(&self, (from, database): Lane, batch: &mut Unsent, pace: Pace) -> Result<()> {
         let mut parts: SortedMap<ShardId, (Vec<Bytes>, Vec<DocumentId>)> = SortedMap::new();
         for bytes in batch.documents.drain(..) {
             let document = EncodedDocument::from_bytes(bytes)?;
@@ -291,7 +285,8 @@ impl<'a> DocumentCopy<'a> {
             let step = TransitStep::Receive { database, from, as_of, documents, deleted };
             self.reconciler.transit(shard, TransitRequest::Step(step), STEP_TIMEOUT)
         };
-        try_join_all(parts.into_iter().map(send)).await.map(drop)
+        let sends: Vec<_> = parts.into_iter().map(send).collect();
+        stream::iter(sends).buffered(pace.parts_at_once()).map_ok(drop).try_collect().await
     }
 
     /// The same claim, with the shard that its owner has in the target.

@@ -4,26 +4,39 @@
 //! slowest pace, and takes the next one only after a round that has gained too little on them.
 
 /// Writers can wait for a round with so many changes.
-const FEW_CHANGES: u64 = 2_048;
+const FEW_CHANGES: u64 = 1_024;
 /// A round has to shorten the backlog by one in this many of the changes that it has copied.
 const GAINED_ONE_IN: u64 = 4;
 
-/// How a round passes the lanes.
+/// How many shards of the target get their parts of one batch at once, at most.
+const PARTS: usize = 16;
+
+/// How batches are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pace {
-    /// This many batches are in memory.
-    pub(super) lanes_at_once: usize,
-    /// Whether a pause follows each batch that has changes.
+    /// How many requests to the target are under way.
+    requests: usize,
+    /// Whether a pause follows each batch.
     pub(super) pauses: bool,
 }
 
 impl Pace {
-    const SLOWEST: Pace = Pace { lanes_at_once: 1, pauses: true };
-    pub(super) const FASTEST: Pace = Pace { lanes_at_once: 8, pauses: false };
+    /// A large batch costs less than many small ones. Sent part by part, it delays writers little.
+    pub(super) const SLOWEST: Pace = Pace { requests: 1, pauses: true };
+    pub(super) const FASTEST: Pace = Pace { requests: 8 * PARTS, pauses: false };
+
+    /// This many batches are in memory.
+    pub(super) fn lanes_at_once(self) -> usize {
+        self.requests.div_ceil(PARTS)
+    }
+
+    pub(super) fn parts_at_once(self) -> usize {
+        self.requests.min(PARTS)
+    }
 
     fn faster(self) -> Pace {
-        let lanes_at_once = if self.pauses { 1 } else { self.lanes_at_once * 2 };
-        Pace { lanes_at_once: lanes_at_once.min(Pace::FASTEST.lanes_at_once), pauses: false }
+        let requests = if self.pauses { 1 } else { self.requests * 2 };
+        Pace { requests: requests.min(Pace::FASTEST.requests), pauses: false }
     }
 }
 
@@ -73,17 +86,18 @@ mod tests {
 
     use super::*;
 
-    /// Chases writers that make `changes` in the time of a round without pauses. Returns the pace
+    /// Chases writers that make `changes` in a round of single requests. Returns the pace
     /// of the last round, and what that has copied.
     fn chase(mut backlog: u64, changes: u64) -> Option<(Pace, u64)> {
         let mut chase = Chase::new();
-        for _ in 0..1_000 {
-            let (pace, copied) = (chase.pace(), backlog.min(8_192));
+        for _ in 0..10_000 {
+            let pace = chase.pace();
+            backlog += changes * (1 + u64::from(pace.pauses)) / pace.requests as u64;
+            let copied = backlog.min(8_192);
             backlog -= copied;
             if chase.ends_with(Round { copied, left: backlog }) {
                 return Some((pace, copied));
             }
-            backlog += changes * (1 + u64::from(pace.pauses)) / pace.lanes_at_once as u64;
         }
         None
     }
@@ -96,14 +110,14 @@ mod tests {
 
     #[test]
     fn the_pace_rises_until_few_changes_are_left() {
-        let without_pauses = |lanes_at_once| Pace { lanes_at_once, pauses: false };
-        assert_eq!(chase(100_000, 1_500), Some((without_pauses(1), 1_500)));
-        assert_eq!(chase(100_000, 7_000), Some((without_pauses(4), 1_750)));
+        let without_pauses = |requests| Pace { requests, pauses: false };
+        assert_eq!(chase(100_000, 1_000), Some((without_pauses(1), 1_000)));
+        assert_eq!(chase(100_000, 7_000), Some((without_pauses(8), 875)));
     }
 
     #[test]
     fn the_fastest_pace_ends_unless_the_writers_outrun_it() {
-        assert_eq!(chase(100_000, 40_000), Some((Pace::FASTEST, 5_000)));
-        assert_eq!(chase(100_000, 80_000), None);
+        assert_eq!(chase(100_000, 640_000), Some((Pace::FASTEST, 5_000)));
+        assert_eq!(chase(100_000, 1_280_000), None);
     }
 }
