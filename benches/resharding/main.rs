@@ -15,8 +15,8 @@ use serde_json::json;
 const PEOPLE: &str = "people";
 const DOCUMENTS: u64 = 1_000_000;
 const WRITERS: u64 = 64;
-/// For how long the rate is measured before the resharding.
-const USUAL: Duration = Duration::from_secs(30);
+/// For how long the rate is measured before the resharding. It includes several checkpoints.
+const USUAL: Duration = Duration::from_mins(2);
 /// For how long after the switch a pause still counts.
 const AFTERWARDS: Duration = Duration::from_secs(3);
 /// No write should take longer. Those that take half as long are printed.
