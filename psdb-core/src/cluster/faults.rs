@@ -199,6 +199,12 @@ impl Cluster {
         self.0.network.duplicate_percent(percent);
     }
 
+    /// Delivers this percentage of the requests that a shard has carried out once more, up to four
+    /// seconds later.
+    pub fn echo_percent(&self, percent: u8) {
+        self.0.network.echo_percent(percent);
+    }
+
     /// Makes every query that a worker starts take longer by the time `by`, until the worker
     /// restarts or this is called again.
     ///

@@ -1,4 +1,5 @@
-//! Faults of the network inside a process: partitions, loss, delay, duplication, low bandwidth.
+//! Faults of the network inside a process: partitions, loss, delay, duplication, echoes, low
+//! bandwidth.
 //!
 //! The rules apply once to each message and once to its reply. Random numbers come from the
 //! network's [`Env`], so a seed determines all faults.
@@ -11,6 +12,9 @@ use std::time::Duration;
 use crate::env::{Env, Instant};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Address;
+
+/// An echo comes up to 2 to the power of this many milliseconds after its request.
+const ECHO_DOUBLINGS: u64 = 12;
 
 /// What happens to one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +33,7 @@ pub(super) struct Faults {
     pub(super) paused: SortedSet<Address>,
     pub(super) drop_percent: u8,
     pub(super) duplicate_percent: u8,
+    pub(super) echo_percent: u8,
     pub(super) delay: (Duration, Duration),
     /// How many bytes a second one node can send to another; `None` for no limit.
     pub(super) bandwidth: Option<u64>,
@@ -62,6 +67,15 @@ impl Faults {
     pub(super) fn is_cut(&self, from: &Address, to: &Address) -> bool {
         let cut = self.cuts.contains(&(from.clone(), to.clone()));
         cut || self.paused.contains(from) || self.paused.contains(to)
+    }
+
+    /// Decides after what time an answered request arrives once more, if it does. Short times are
+    /// as likely as long ones.
+    pub(super) fn echo(&self, env: &Env) -> Option<Duration> {
+        happens(env, self.echo_percent).then(|| {
+            let longest = 2 << env.random_below(ECHO_DOUBLINGS);
+            Duration::from_millis(1 + env.random_below(longest))
+        })
     }
 
     /// Decides what happens to a message.

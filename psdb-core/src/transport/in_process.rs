@@ -197,6 +197,12 @@ impl Network {
         self.0.state.lock().faults.duplicate_percent = percent.min(100);
     }
 
+    /// Delivers `percent` of the requests that a shard has carried out once more, up to four
+    /// seconds later. So does a first attempt that its retry has overtaken.
+    pub fn echo_percent(&self, percent: u8) {
+        self.0.state.lock().faults.echo_percent = percent.min(100);
+    }
+
     /// Delays every message by a random time between `shortest` and `longest`.
     pub fn delay(&self, shortest: Duration, longest: Duration) {
         self.0.state.lock().faults.delay = (shortest, longest.max(shortest));
@@ -409,6 +415,10 @@ impl InProcess {
             self.network.deliver(&self.from, to, &handler, message.clone()).keep_running()
         });
 
+        let echo = self.network.0.state.lock().faults.echo(&self.network.0.env);
+        let echo =
+            echo.filter(|_| message.service == Service::Shard).map(|it| (it, message.clone()));
+
         // In a cluster of one node, the shard answers in this task.
         let mut reply = if self.network.0.has_one_node && message.service == Service::Shard {
             self.network.trace(&self.from, to, &message);
@@ -423,6 +433,9 @@ impl InProcess {
         }
         if !self.network.still_bound(to, &handler) {
             return Err(node_stopped(to));
+        }
+        if let Some((delay, message)) = echo.filter(|_| reply.as_ref().is_ok_and(is_done)) {
+            self.network.deliver_later(delay, (self.from.clone(), to.clone()), message);
         }
 
         match self.network.fate(to, &self.from) {
@@ -455,6 +468,18 @@ impl Network {
         self.0.env.spawn(async move { handler.handle(message).await })
     }
 
+    /// Delivers a message to the node that listens after `delay`. Nobody waits for the reply.
+    fn deliver_later(&self, delay: Duration, (from, to): (Address, Address), message: Message) {
+        let network = self.clone();
+        let later = async move {
+            network.0.env.sleep(delay).await;
+            if let Some(handler) = network.handler(&to) {
+                network.deliver(&from, &to, &handler, message).detach();
+            }
+        };
+        self.0.env.spawn(later).detach();
+    }
+
     fn trace(&self, from: &Address, to: &Address, message: &Message) {
         self.0.env.trace(|| {
             let Message { service, group, body, .. } = message;
@@ -470,6 +495,10 @@ fn no_reply(to: &Address, reason: String) -> TransportError {
 
 fn timed_out(to: &Address, timeout: Duration) -> TransportError {
     no_reply(to, format!("no answer within {} ms", timeout.as_millis()))
+}
+
+fn is_done(reply: &Bytes) -> bool {
+    matches!(frame::decode::<Reply<ShardResponse>>(reply), Ok(Reply::Done(_)))
 }
 
 /// Whether a reply says that the node has done nothing, and that the caller may try again.

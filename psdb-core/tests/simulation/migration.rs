@@ -45,6 +45,7 @@ struct Workload<'a> {
 /// One seed: a migration in one direction, clients, and faults.
 pub(crate) async fn migration_workload(world: World) {
     let stage = Stage::start_for(world.clone(), Duration::from_secs(12)).await;
+    stage.permit_echoes();
     let disk = SimDisk::new();
     let workload = Workload {
         other: embedded(&world, &disk).await,

@@ -23,6 +23,7 @@ const MOST_SHARDS: u32 = SHARDS + 2;
 pub(crate) async fn resharding_workload(world: World) {
     let kind = world.random_below(12);
     let stage = Stage::start_resharding(world, Duration::from_secs(12)).await;
+    stage.permit_echoes();
     match kind {
         0..3 => Box::pin(retries::run(&stage)).await,
         3..6 => Box::pin(feed::run_with_all_events(&stage)).await,

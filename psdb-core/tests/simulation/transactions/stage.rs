@@ -41,6 +41,8 @@ pub(crate) struct Stage {
     /// The disk of the embedded database.
     disk: SimDisk,
     interrupts_clients: bool,
+    /// How many of a hundred requests arrive again, after later ones.
+    echo_percent: Cell<u8>,
     /// The classes of faults that the world may have.
     classes: RefCell<Vec<FaultClass>>,
     invariants: RefCell<Invariants>,
@@ -119,6 +121,7 @@ impl Stage {
             shards,
             disk,
             interrupts_clients,
+            echo_percent: Cell::default(),
             classes: RefCell::new(FaultClass::ALL.to_vec()),
             invariants: RefCell::default(),
             numbers: Cell::default(),
@@ -134,6 +137,11 @@ impl Stage {
     /// Keeps a class of faults out of this seed.
     pub(crate) fn forbid(&self, class: FaultClass) {
         self.classes.borrow_mut().retain(|other| *other != class);
+    }
+
+    /// In every other seed, lets requests arrive again after later ones.
+    pub(crate) fn permit_echoes(&self) {
+        self.echo_percent.set(if self.one_in(2) { 30 } else { 0 });
     }
 
     pub(crate) fn below(&self, n: u64) -> u64 {
@@ -179,6 +187,8 @@ impl Stage {
 
         let watch = async {
             while !self.setting.is_over() {
+                // The end of any fault ends the echoes too.
+                cluster.echo_percent(self.echo_percent.get());
                 self.check_invariants().await;
                 world.sleep(Duration::from_millis(500)).await;
             }
@@ -297,7 +307,8 @@ impl Stage {
         }
     }
 
-    fn count(&self, result: Result<()>) {
+    /// Notes how a call has ended. Only a fault may have made it fail.
+    pub(crate) fn count(&self, result: Result<()>) {
         let outcome = match result {
             Ok(()) => "done",
             // The only limit that these transactions reach is that of their time.
