@@ -44,8 +44,7 @@ pub(super) async fn run(stage: &Stage) {
 
     let reader = async {
         while stage.next_turn().await {
-            // A fault may refuse any of its requests.
-            drop(read_across_switch(stage).await);
+            stage.count(read_across_switch(stage).await);
         }
     };
     stage.under_faults(async |_, client| writes.use_once(&client).await, reader).await;
