@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use psdb_core::env::{Env, SimDisk};
 use psdb_core::raft::{
     Group, GroupOptions, LogHome, Position, RaftConfig, StateError, StateMachine,
 };
 use psdb_core::storage::{PageCache, Snapshot, Store, WalOptions};
 use psdb_core::transport::in_process::Network;
-use psdb_core::{Address, GroupId, LogIndex, NodeId};
+use psdb_core::{Address, GroupId, LogIndex, NodeId, ShardId};
 use tokio::runtime::Runtime;
 
 use crate::support::gate::{Gate, GatedDisk};
@@ -67,6 +68,19 @@ fn key(n: u64) -> u64 {
     n.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
+/// Starts a group with one replica, and waits until that leads.
+async fn found(env: &Env, home: &LogHome, group: GroupId) -> Group<Entries> {
+    let (node, config) = (NodeId(1), RaftConfig::default());
+    let options = GroupOptions { env: env.clone(), group, node, config };
+    let transport = Network::new(env.clone()).transport("alone".into());
+    let group = Group::<Entries>::start(options, home, transport).await.expect("starts");
+
+    let members = BTreeMap::from([(node, Address::from("alone"))]);
+    group.initialize(&members).await.expect("founds");
+    group.watch().until(|status| status.leader.is_some()).await.expect("elects itself");
+    group
+}
+
 /// A group with one replica. Its runtime has one thread, so one blocked task would stop it.
 struct Run {
     runtime: Runtime,
@@ -91,18 +105,7 @@ impl Run {
             let options = WalOptions::default();
             let home = LogHome::open_with(&env, dir, options, cache.clone()).await.expect("opens");
 
-            let group = GroupId::METADATA;
-            let node = NodeId(1);
-            let config = RaftConfig::default();
-            let options = GroupOptions { env: env.clone(), group, node, config };
-            let transport = Network::new(env.clone()).transport("alone".into());
-            let group = Group::<Entries>::start(options, &home, transport).await.expect("starts");
-
-            let members = BTreeMap::from([(node, Address::from("alone"))]);
-            group.initialize(&members).await.expect("founds");
-
-            let mut status = group.watch();
-            status.until(|status| status.leader.is_some()).await.expect("elects itself");
+            let group = found(&env, &home, GroupId::METADATA).await;
             (home, group)
         });
 
@@ -239,6 +242,34 @@ fn callers_do_not_wait_while_a_checkpoint_is_written() {
     });
     assert!(seen > 5, "{seen} operations for a whole checkpoint");
     run.close();
+}
+
+/// Checkpoints that are due at the same moment end one after the other.
+#[tokio::test(start_paused = true)]
+async fn the_replicas_of_a_node_take_turns_with_their_checkpoints() {
+    const LATENCY: Duration = Duration::from_millis(100);
+    let disk = SimDisk::new();
+    let env = Env::simulated(1, disk.clone());
+    let (options, cache) = (WalOptions::default(), PageCache::new(SMALL_CACHE_BYTES));
+    let home = LogHome::open_with(&env, Path::new(DIR), options, cache).await.unwrap();
+    let mut groups = Vec::new();
+    for shard in 0..4 {
+        let group = found(&env, &home, GroupId::of_shard(ShardId(shard))).await;
+        group.propose(None, &vec![1], TIMEOUT).await.unwrap();
+        groups.push(group);
+    }
+
+    disk.set_latency(LATENCY);
+    let begun = env.instant();
+    let checkpoint = async |group: &Group<Entries>| {
+        let reached = group.applied();
+        group.snapshot().await.unwrap();
+        group.watch().until(|status| status.snapshot >= reached).await.unwrap();
+        env.instant().elapsed_since(begun)
+    };
+    let mut ends = join_all(groups.iter().map(checkpoint)).await;
+    ends.sort();
+    assert!(ends.is_sorted_by(|first, next| *first + LATENCY <= *next), "{ends:?}");
 }
 
 /// A reader that keeps a state for a long time keeps its pages in memory. It must not also keep the
