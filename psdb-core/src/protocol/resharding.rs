@@ -122,6 +122,8 @@ pub enum TransitRequest {
         database: DatabaseId,
         /// How many documents the batch may have.
         most: u32,
+        /// After the scan, the changes that follow this id come first.
+        after: Option<DocumentId>,
     },
     /// Returns the totals of a database or of its claims, also while it is fenced; linearizable.
     Totals(DatabaseId),

@@ -34,10 +34,10 @@ impl Core {
                 database_changed(replica, &Command::Transit(Box::new(step)), timeout).await?;
                 TransitResponse::Done
             }
-            TransitRequest::Unsent { database, most } => {
+            TransitRequest::Unsent { database, most, after } => {
                 replica.read_barrier(timeout).await?;
                 let (applied, state) = replica.whole_state_at()?;
-                let read = move || state.unsent(database, applied, most as usize);
+                let read = move || state.unsent(database, applied, after.as_ref(), most as usize);
                 TransitResponse::Unsent(self.env.blocking(read).await?)
             }
             TransitRequest::Checkpoint => {

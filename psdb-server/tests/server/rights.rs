@@ -597,7 +597,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::TakeOver, ""),
         (
             ShardRequest::Transit(
-                psdb::protocol::TransitRequest::Unsent { database, most: 1 }.into(),
+                psdb::protocol::TransitRequest::Unsent { database, most: 1, after: None }.into(),
             ),
             "",
         ),

@@ -67,6 +67,7 @@ pub(in crate::master) struct DocumentCopy<'a> {
 struct Passed {
     is_scanned: bool,
     changes: u64,
+    last_change: Option<DocumentId>,
     backlog: u64,
     is_fenced: bool,
     totals: DatabaseTotals,
@@ -124,7 +125,7 @@ impl<'a> DocumentCopy<'a> {
         self.reconciler.step_on(&self.source.info.shards, &leave, STEP_TIMEOUT).await?;
 
         // An earlier leader may have set a fence, and writers wait for it.
-        let mut passed = self.round(FIRST_BATCH, Pace::FASTEST).await?;
+        let mut passed = self.round(&[], FIRST_BATCH, Pace::FASTEST).await?;
         if !passed.iter().any(|lane| lane.is_fenced) {
             self.scan(&mut passed).await?;
             self.checkpoint_target().await?;
@@ -153,7 +154,7 @@ impl<'a> DocumentCopy<'a> {
                     passed.totals = self.reconciler.totals(shard, database, STEP_TIMEOUT).await?;
                     continue;
                 }
-                *passed = self.paced_pass(lane, most, pace).await?;
+                *passed = self.paced_pass(lane, None, most, pace).await?;
             }
             let is_written = passed.iter().map(|lane| lane.totals).ne(before);
             pace = if is_written { Pace::SLOWEST } else { Pace::FASTEST };
@@ -171,9 +172,9 @@ impl<'a> DocumentCopy<'a> {
 
     /// Copies changes, until so few are left that writers can wait for them.
     async fn catch_up(&self) -> Result<()> {
-        let mut chase = Chase::new();
+        let (mut chase, mut passed) = (Chase::new(), Vec::new());
         loop {
-            let passed = self.round(CHANGES, chase.pace()).await?;
+            passed = self.round(&passed, CHANGES, chase.pace()).await?;
             let copied = passed.iter().map(|lane| lane.changes).sum();
             let left = passed.iter().map(|lane| lane.backlog).sum();
             if chase.ends_with(Round { copied, left }) {
@@ -187,9 +188,9 @@ impl<'a> DocumentCopy<'a> {
         let (database, version) = (self.source.info.id, self.source.index_news.version);
         let fence = TransitStep::Fence { database, version };
         self.reconciler.step_on(&self.source.info.shards, &fence, STEP_TIMEOUT).await?;
-        let mut passed = self.round(CHANGES, Pace::FASTEST).await?;
+        let mut passed = self.round(&[], CHANGES, Pace::FASTEST).await?;
         while !passed.iter().all(Passed::is_complete) {
-            passed = self.round(CHANGES, Pace::FASTEST).await?;
+            passed = self.round(&[], CHANGES, Pace::FASTEST).await?;
         }
 
         let of_databases = passed.chunks(self.source.info.shards.len());
@@ -223,17 +224,26 @@ impl<'a> DocumentCopy<'a> {
         Ok(())
     }
 
-    /// Copies one batch of each lane.
-    async fn round(&self, most: u32, pace: Pace) -> Result<Vec<Passed>> {
-        let pass = |lane: &Lane| self.paced_pass(*lane, most, pace);
-        let passes: Vec<_> = self.lanes.iter().map(pass).collect();
+    /// Copies one batch of each lane. Its changes follow those of the round `before`.
+    async fn round(&self, before: &[Passed], most: u32, pace: Pace) -> Result<Vec<Passed>> {
+        let pass = |(at, lane): (usize, &Lane)| {
+            let after = before.get(at).and_then(|it| it.last_change.as_ref());
+            self.paced_pass(*lane, after, most, pace)
+        };
+        let passes: Vec<_> = self.lanes.iter().enumerate().map(pass).collect();
         stream::iter(passes).buffered(pace.lanes_at_once()).try_collect().await
     }
 
-    async fn paced_pass(&self, lane: Lane, most: u32, pace: Pace) -> Result<Passed> {
+    async fn paced_pass(
+        &self,
+        lane: Lane,
+        after: Option<&DocumentId>,
+        most: u32,
+        pace: Pace,
+    ) -> Result<Passed> {
         let env = &self.reconciler.env;
         let begun = env.instant();
-        let passed = self.pass(lane, most, pace).await?;
+        let passed = self.pass(lane, after, most, pace).await?;
         if pace.pauses && (passed.changes > 0 || !passed.is_scanned) {
             env.sleep((env.instant().elapsed_since(begun) * PAUSE_FACTOR).min(LONGEST_PAUSE)).await;
         }
@@ -241,9 +251,15 @@ impl<'a> DocumentCopy<'a> {
     }
 
     /// Copies one batch. It is read again if one of an earlier leader has overtaken it.
-    async fn pass(&self, lane @ (shard, database): Lane, most: u32, pace: Pace) -> Result<Passed> {
+    async fn pass(
+        &self,
+        lane @ (shard, database): Lane,
+        after: Option<&DocumentId>,
+        most: u32,
+        pace: Pace,
+    ) -> Result<Passed> {
         loop {
-            let request = TransitRequest::Unsent { database, most };
+            let request = TransitRequest::Unsent { database, most, after: after.cloned() };
             let asking = self.reconciler.transit(shard, request, STEP_TIMEOUT);
             let TransitResponse::Unsent(mut batch) = asking.await? else {
                 return Err(shard_calls::unexpected(shard));
@@ -256,7 +272,8 @@ impl<'a> DocumentCopy<'a> {
 
             let Unsent { as_of, changed, scanned, backlog, is_fenced, totals, .. } = batch;
             let (is_scanned, changes) = (scanned == Scanned::All, changed.len() as u64);
-            let passed = Passed { is_scanned, changes, backlog, is_fenced, totals };
+            let last_change = changed.last().cloned();
+            let passed = Passed { is_scanned, changes, last_change, backlog, is_fenced, totals };
             // Writers need not wait for the note on the last batch.
             if !(is_empty || is_fenced && passed.is_complete()) {
                 let version = self.source.index_news.version;

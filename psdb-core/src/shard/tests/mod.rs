@@ -9,3 +9,4 @@ mod parallel;
 mod runs;
 mod scripts;
 mod transfer;
+mod transit;

@@ -1,8 +1,9 @@
 //! Reads the next documents that the target of a resharding lacks: first all in the order of their
 //! ids, and then those that have changed behind that scan.
 //!
-//! The changes wait for the end of the scan. So a document that changes often is not copied each
-//! time, and a batch of changes falls on few pages of the target.
+//! The changes wait for the end of the scan, and are then swept again and again in the order of
+//! their ids. So a document that changes often is not copied each time, and a batch of changes
+//! falls on few pages of the target.
 
 use std::ops::Bound;
 
@@ -19,7 +20,13 @@ const BATCH_BYTES: usize = 1 << 20;
 impl ShardView {
     /// The next batch of a database that is leaving, with at most `most` documents and as many
     /// deletions. This is the state after the entry `as_of`.
-    pub(crate) fn unsent(&self, id: DatabaseId, as_of: LogIndex, most: usize) -> Result<Unsent> {
+    pub(crate) fn unsent(
+        &self,
+        id: DatabaseId,
+        as_of: LogIndex,
+        after: Option<&DocumentId>,
+        most: usize,
+    ) -> Result<Unsent> {
         let view = self.database(id)?;
         let Phase::Leaving { scanned, is_fenced } = &view.database().transit.phase else {
             return Err(has_ended());
@@ -40,14 +47,18 @@ impl ShardView {
 
         // A batch of the scan has the changes in its own range already.
         let is_of_scan = !batch.documents.is_empty();
-        let [low, high] =
-            [scanned, &batch.scanned].map(|it| last_of(it).filter(|_| is_of_scan).map(key_of));
-        let (low, high) = (
-            low.map_or(Bound::Unbounded, Bound::Excluded),
-            high.map_or(Bound::Unbounded, Bound::Included),
-        );
         let (tree, mut bytes) = (unsent_tree(id), 0);
-        for entry in self.trees().range(&tree, low, high, Direction::Ascending).take(most) {
+        let between = |low: Option<&DocumentId>, high: Option<&DocumentId>| {
+            let low = low.map(key_of).map_or(Bound::Unbounded, Bound::Excluded);
+            let high = high.map(key_of).map_or(Bound::Unbounded, Bound::Included);
+            self.trees().range(&tree, low, high, Direction::Ascending)
+        };
+        let (first, next_sweep) = if is_of_scan {
+            (between(last_of(scanned), last_of(&batch.scanned)), None)
+        } else {
+            (between(after, None), after.map(|after| between(None, Some(after))))
+        };
+        for entry in first.chain(next_sweep.into_iter().flatten()).take(most) {
             let id = DocumentId::from(&*String::from_utf8_lossy(&entry?.0));
             match view.get(&id)? {
                 Some(_) if is_of_scan => {}
