@@ -244,6 +244,11 @@ async fn an_undo_loses_no_write_unless_it_is_forced() {
     assert_eq!(phases(old.clone()).await, [MigrationPhase::Moved; 2]);
     sides.copy().update_one(&user(1), COUNT_UP).await.expect("it still accepts writes");
 
+    // It may have moved on to a third cluster, with these writes.
+    new.delete_database("users").await.expect("deletes");
+    assert_refused(sides.migration.undo().await, "'users' was deleted in the target");
+    assert_eq!(phases(old.clone()).await, [MigrationPhase::Moved; 2]);
+
     assert_eq!(old.force_undo_migration(&[]).await.expect("undoes"), ["notes", "users"]);
     assert_eq!(users.update_one(&user(1), COUNT_UP).await.expect("updates").version, 2);
     assert!(users.feed_info().await.expect("asks").is_some());

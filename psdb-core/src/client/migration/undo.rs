@@ -25,15 +25,21 @@ impl Migration {
     ///
     /// # Errors
     ///
-    /// [`Error::NotReady`] if the target has changed a document, or got an index or a constraint;
-    /// nothing is undone then. Otherwise as [`Migration::switch`].
+    /// [`Error::NotReady`] if the target has changed a document, got an index or a constraint, or
+    /// deleted a database; nothing is undone then. Otherwise as [`Migration::switch`].
     pub fn undo(&self) -> BoxFuture<'_, Result<Vec<String>>> {
         Box::pin(async move {
             let [origin, peer] = self.cluster_numbers().await?;
             let mut sources = choice::to_undo(&self.source, Some(peer), &self.databases).await?;
             for source in &sources {
-                if let Some(copy) = self.own_copy(source, origin).await? {
-                    copy.check_permission().await?;
+                // Only an undo that has begun may have deleted the copy of a switched source.
+                let is_returning = source.phase() == Some(MigrationPhase::Returning);
+                match self.own_copy(source, origin).await? {
+                    Some(copy) => copy.check_permission().await.map_err(in_the_target)?,
+                    None if source.has_switched() && !is_returning => {
+                        return Err(not_without_force(source.name(), "was deleted in the target"));
+                    }
+                    None => {}
                 }
             }
             each(&mut sources, &|source| Box::pin(begin_return(source))).await?;
@@ -53,7 +59,9 @@ impl Migration {
                 let phase = if is_open { MigrationPhase::Moved } else { MigrationPhase::Committed };
                 sources.retain(Marked::has_switched);
                 each(&mut sources, &|source| Box::pin(source.enter(phase))).await?;
-                return Err(has_changed(&name));
+                let change = "has changed in the target since the switch: by a write, by expiry, \
+                              or by a new index or constraint";
+                return Err(not_without_force(&name, change));
             }
 
             saved_tokens::take_over(&self.target, &self.source, sources[0].name()).await?;
@@ -147,12 +155,18 @@ async fn reopen(copy: &mut Marked) -> Result<()> {
     if copy.phase() == Some(MigrationPhase::Closed) { copy.unmark().await } else { Ok(()) }
 }
 
-fn has_changed(name: &str) -> Error {
+fn in_the_target(mut error: Error) -> Error {
+    if let Error::PermissionDenied { action, .. } = &mut error {
+        action.push_str(" in the target");
+    }
+    error
+}
+
+fn not_without_force(name: &str, change: &str) -> Error {
     Error::NotReady {
         what: "undoing the migration".into(),
         reason: format!(
-            "'{name}' has changed in the target since the switch: by a write, by expiry, or by a new \
-             index or constraint. To give that up, use 'migrate undo --force'"
+            "'{name}' {change}. To give up what was written there, use 'migrate undo --force'"
         ),
     }
 }
