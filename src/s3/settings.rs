@@ -56,8 +56,9 @@ pub(super) fn parse_url(url: &Path) -> Result<(&str, ObjectPath), String> {
     let rest = url.to_str().and_then(|url| url.strip_prefix("s3://")).unwrap_or_default();
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     if !is_name(bucket) || prefix.contains(['?', '#']) {
-        return Err("a URL of S3 has the form s3://BUCKET/PREFIX; credentials, the endpoint and \
-                    the region belong into variables such as AWS_ENDPOINT_URL"
+        return Err("a URL of S3 has the form s3://BUCKET/PREFIX, without '?' and '#'; \
+                    credentials, the endpoint and the region belong into \
+                    variables such as AWS_ENDPOINT_URL"
             .into());
     }
     let prefix = ObjectPath::parse(prefix).map_err(|_| {

@@ -52,7 +52,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] when it has other files or backups of another cluster,
+    /// [`Error::InvalidRequest`] when it has only other files, or backups of another cluster,
     /// [`Error::DirectoryInUse`], [`Error::NewerFormat`], [`Error::WrongKey`], [`Error::Storage`].
     pub(crate) fn open(
         disk: &Arc<dyn Disk>,
@@ -68,7 +68,8 @@ impl BackupDirectory {
         }
         disk.create_dir_all(path).map_err(failed)?;
         let names = disk.list(path).map_err(failed)?;
-        if let Some(foreign) = names.iter().find(|name| !is_known(name)) {
+        let is_new = numbers(&names).next().is_none();
+        if let Some(foreign) = names.iter().find(|name| is_new && !is_known(name)) {
             return refuse(path, &format!("it has other files, such as {foreign}; name a new one"));
         }
 

@@ -450,6 +450,7 @@ async fn wrong_directories_are_refused() {
     }
 
     backup(&cluster, &disk).await.expect("writes");
+    disk.create_dir_all(&path.join("weekly")).expect("creates");
     let other = backup(&small().await, &disk).await.expect_err("it belongs to another cluster");
     assert!(reason(other.clone()).contains("another cluster"), "{other}");
     let target = Cluster::memory().await.expect("opens");
@@ -458,6 +459,7 @@ async fn wrong_directories_are_refused() {
     let missing = restore(&target, &disk).databases(["films"]).await.expect_err("is not there");
     assert_eq!(missing, Error::DatabaseNotFound { name: "films".into() });
     assert_eq!(content(&target).await.len(), 0, "nothing was changed");
+    backup(&cluster, &disk).await.expect("other files beside a backup do no harm");
 }
 
 /// A new cluster is founded and gets the state of a backup. Workers of the time before come back

@@ -144,8 +144,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Awaiting it returns [`Error::InvalidRequest`] when the directory has other files or belongs
-    /// to another cluster, [`Error::DirectoryInUse`] when another backup is written to it,
+    /// Awaiting it returns [`Error::InvalidRequest`] when the directory has other files and no
+    /// backup, or belongs to another cluster, [`Error::DirectoryInUse`] when another backup is
+    /// written to it,
     /// [`Error::PermissionDenied`] without the permission `read` for all databases,
     /// [`Error::NotReady`] when a restore is not complete, [`Error::Storage`] when the disk is full
     /// or fails, [`Error::Unavailable`] with the shard that did not answer.
