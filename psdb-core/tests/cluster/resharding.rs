@@ -278,6 +278,48 @@ async fn a_dead_shard_of_the_target_aborts_it() {
     users.insert_one(&json!({})).await.expect("nothing is fenced");
 }
 
+/// Reshards a database with one shard, while `write` is called with 0, 1, 2 and so on.
+async fn reshard_beside(write: impl AsyncFn(&Database, u64)) -> Result<(), Error> {
+    let cluster = three_and_three(1).start().await.expect("starts");
+    let files = cluster.client().create_database("files").shards(1).await.expect("creates");
+    cluster.delay(DELAY);
+    for n in 0..3 {
+        write(&files, n).await;
+    }
+    let writer = async {
+        for n in 3..1_000 {
+            write(&files, n).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        ended = async { files.reshard(2).await } => ended,
+        () = writer => panic!("the resharding has no end"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_ends_while_a_few_large_documents_change_all_the_time() {
+    let write = async |files: &Database, n| {
+        if n < 3 {
+            let file = json!({"_id": user(n), "text": "x".repeat(1 << 20), "visits": 0});
+            files.insert_one(&file).await.expect("inserts");
+        }
+        files.update_one(&user(n % 3), COUNT_UP).await.expect("updates");
+    };
+    assert_eq!(Box::pin(reshard_beside(write)).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_aborted_if_new_documents_outrun_the_scan() {
+    let write = async |files: &Database, n| {
+        let file = json!({"_id": user(n), "text": "x".repeat(1 << 20)});
+        files.insert_one(&file).await.expect("inserts");
+    };
+    let error = Box::pin(reshard_beside(write)).await.expect_err("it cannot catch up");
+    assert!(error.to_string().contains("changes faster"), "{error}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn cursors_tokens_snapshots_and_keys_continue() {
     let (cluster, users) = with_users(3_000).await;

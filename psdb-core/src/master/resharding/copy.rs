@@ -66,6 +66,8 @@ pub(in crate::master) struct DocumentCopy<'a> {
 /// What the source has said with a batch.
 struct Passed {
     is_scanned: bool,
+    /// Whether the batch had a document that has not changed since the resharding began.
+    has_unchanged: bool,
     changes: u64,
     last_change: Option<DocumentId>,
     backlog: u64,
@@ -143,10 +145,11 @@ impl<'a> DocumentCopy<'a> {
         })
     }
 
-    /// Copies each document once. Other writers keep most of the time of the shards.
+    /// Copies each document once. Other writers keep most of the time of the shards. It ends early
+    /// where it meets only new documents, since these may come faster than it goes.
     async fn scan(&self, passed: &mut [Passed]) -> Result<()> {
         let (mut most, mut pace) = (FIRST_BATCH, Pace::FASTEST);
-        while !passed.iter().all(|lane| lane.is_scanned) {
+        while passed.iter().any(|it| !it.is_scanned && (it.has_unchanged || most < LARGEST_BATCH)) {
             most = (most * 2).min(LARGEST_BATCH);
             let before: Vec<DatabaseTotals> = passed.iter().map(|lane| lane.totals).collect();
             for (lane @ (shard, database), passed) in self.lanes.iter().copied().zip(&mut *passed) {
@@ -172,12 +175,19 @@ impl<'a> DocumentCopy<'a> {
 
     /// Copies changes, until so few are left that writers can wait for them.
     async fn catch_up(&self) -> Result<()> {
+        let env = &self.reconciler.env;
         let (mut chase, mut passed) = (Chase::new(), Vec::new());
         loop {
+            let begun = env.instant();
             passed = self.round(&passed, CHANGES, chase.pace()).await?;
-            let copied = passed.iter().map(|lane| lane.changes).sum();
-            let left = passed.iter().map(|lane| lane.backlog).sum();
-            if chase.ends_with(Round { copied, left }) {
+            let round = Round {
+                copied: passed.iter().map(|lane| lane.changes).sum(),
+                left: passed.iter().map(|lane| lane.backlog).sum(),
+                is_scanned: passed.iter().all(|lane| lane.is_scanned),
+                took: env.instant().elapsed_since(begun),
+            };
+            // The rest of the scan is no part of the backlog.
+            if !passed.iter().any(|lane| lane.has_unchanged) && chase.ends_with(round)? {
                 return Ok(());
             }
         }
@@ -265,6 +275,7 @@ impl<'a> DocumentCopy<'a> {
                 return Err(shard_calls::unexpected(shard));
             };
             let is_empty = batch.documents.is_empty() && batch.deleted.is_empty();
+            let has_unchanged = batch.documents.len() > batch.changed.len();
             match self.deliver(lane, &mut batch, pace).await {
                 Err(Error::TransactionConflict { .. }) if self.is_current() => continue,
                 delivered => delivered?,
@@ -273,7 +284,15 @@ impl<'a> DocumentCopy<'a> {
             let Unsent { as_of, changed, scanned, backlog, is_fenced, totals, .. } = batch;
             let (is_scanned, changes) = (scanned == Scanned::All, changed.len() as u64);
             let last_change = changed.last().cloned();
-            let passed = Passed { is_scanned, changes, last_change, backlog, is_fenced, totals };
+            let passed = Passed {
+                is_scanned,
+                has_unchanged,
+                changes,
+                last_change,
+                backlog,
+                is_fenced,
+                totals,
+            };
             // Writers need not wait for the note on the last batch.
             if !(is_empty || is_fenced && passed.is_complete()) {
                 let version = self.source.index_news.version;

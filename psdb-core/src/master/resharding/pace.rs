@@ -2,11 +2,20 @@
 //!
 //! The copy takes processor time from the writers, and has to outrun them. So it begins at the
 //! slowest pace, and takes the next one only after a round that has gained too little on them.
+//! If the fastest pace gains nothing, the writers either wait for the rest, or the chase fails.
+
+use std::time::Duration;
+
+use crate::types::{Error, Result};
 
 /// Writers can wait for a round with so many changes.
 const FEW_CHANGES: u64 = 1_024;
 /// A round has to shorten the backlog by one in this many of the changes that it has copied.
 const GAINED_ONE_IN: u64 = 4;
+/// Writers that the fastest pace does not outrun have to wait for a rest that takes this long.
+const LONGEST_REST: Duration = Duration::from_secs(2);
+/// A chase fails after so many rounds at the fastest pace without a new smallest backlog.
+const FUTILE_ROUNDS: u32 = 30;
 
 /// How many shards of the target get their parts of one batch at once, at most.
 const PARTS: usize = 16;
@@ -45,11 +54,24 @@ impl Pace {
 pub(super) struct Round {
     pub(super) copied: u64,
     pub(super) left: u64,
+    /// Whether the target lacks nothing but changes.
+    pub(super) is_scanned: bool,
+    pub(super) took: Duration,
 }
 
 impl Round {
+    fn found(self) -> u64 {
+        self.copied + self.left
+    }
+
     fn gains_on(self, before: Round) -> bool {
-        self.copied + self.left + before.copied / GAINED_ONE_IN < before.copied + before.left
+        self.found() + before.copied / GAINED_ONE_IN < before.found()
+    }
+
+    /// Whether writers can wait for as many changes as it has found. Large ones take many rounds.
+    fn has_short_rest(self) -> bool {
+        let rounds = self.found().div_ceil(self.copied.max(1));
+        self.left == 0 || self.took.as_secs_f64() * rounds as f64 <= LONGEST_REST.as_secs_f64()
     }
 }
 
@@ -57,11 +79,14 @@ impl Round {
 pub(super) struct Chase {
     pace: Pace,
     last: Option<Round>,
+    /// The fewest changes that a round at the fastest pace has found.
+    fewest: u64,
+    futile_rounds: u32,
 }
 
 impl Chase {
     pub(super) fn new() -> Chase {
-        Chase { pace: Pace::SLOWEST, last: None }
+        Chase { pace: Pace::SLOWEST, last: None, fewest: u64::MAX, futile_rounds: 0 }
     }
 
     pub(super) fn pace(&self) -> Pace {
@@ -69,20 +94,35 @@ impl Chase {
     }
 
     /// Notes a round. Returns whether the target is close behind, or as close as it can get.
-    pub(super) fn ends_with(&mut self, round: Round) -> bool {
+    /// Fails if the writers outrun the fastest pace.
+    pub(super) fn ends_with(&mut self, round: Round) -> Result<bool> {
         let is_stuck = self.last.replace(round).is_some_and(|before| !round.gains_on(before));
-        let is_closest = is_stuck && self.pace == Pace::FASTEST;
-        if is_stuck {
+        let is_fastest = self.pace == Pace::FASTEST;
+        let is_close = round.left == 0 && round.copied <= FEW_CHANGES;
+        if round.is_scanned && (is_close || is_stuck && is_fastest && round.has_short_rest()) {
+            return Ok(true);
+        }
+
+        if is_fastest {
+            self.futile_rounds =
+                if round.found() < self.fewest { 0 } else { self.futile_rounds + 1 };
+            self.fewest = self.fewest.min(round.found());
+        } else if is_stuck {
             self.pace = self.pace.faster();
         }
-        round.left == 0 && (round.copied <= FEW_CHANGES || is_closest)
+        if self.futile_rounds < FUTILE_ROUNDS {
+            return Ok(false);
+        }
+        let reason = "the database changes faster than the new shards take its changes; try again \
+                      with fewer writes";
+        Err(Error::NotReady { what: "catching up".into(), reason: reason.into() })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    //! Proves that a chase ends at the slowest pace that outruns the writers, and never while
-    //! changes are left.
+    //! Proves that a chase ends at the slowest pace that outruns the writers, and that it always
+    //! ends.
 
     use super::*;
 
@@ -90,16 +130,17 @@ mod tests {
     /// of the last round, and what that has copied.
     fn chase(mut backlog: u64, changes: u64) -> Option<(Pace, u64)> {
         let mut chase = Chase::new();
+        let took = LONGEST_REST / 2;
         for _ in 0..10_000 {
             let pace = chase.pace();
             backlog += changes * (1 + u64::from(pace.pauses)) / pace.requests as u64;
             let copied = backlog.min(8_192);
             backlog -= copied;
-            if chase.ends_with(Round { copied, left: backlog }) {
+            if chase.ends_with(Round { copied, left: backlog, is_scanned: true, took }).ok()? {
                 return Some((pace, copied));
             }
         }
-        None
+        panic!("the chase has no end");
     }
 
     #[test]
@@ -119,5 +160,17 @@ mod tests {
     fn the_fastest_pace_ends_unless_the_writers_outrun_it() {
         assert_eq!(chase(100_000, 640_000), Some((Pace::FASTEST, 5_000)));
         assert_eq!(chase(100_000, 1_280_000), None);
+    }
+
+    #[test]
+    fn writers_wait_for_a_few_large_changes_only_if_that_is_short() {
+        let ends = |left, is_scanned| {
+            let mut chase = Chase::new();
+            let round = Round { copied: 1, left, is_scanned, took: LONGEST_REST / 10 };
+            (0..100).find_map(|_| chase.ends_with(round).map(|it| it.then_some(())).transpose())
+        };
+        assert_eq!(ends(2, true), Some(Ok(())));
+        assert!(matches!(ends(20, true), Some(Err(_))));
+        assert!(matches!(ends(2, false), Some(Err(_))));
     }
 }
