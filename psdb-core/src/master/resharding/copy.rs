@@ -40,8 +40,8 @@ use crate::types::{
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the source may be fenced before the switch.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// While others write to the database, a pause is this many times as long as the batch before it.
-const PAUSE_FACTOR: u32 = 2;
+/// While others write to the database, the scan pauses this many times as long as a batch took.
+const PAUSE_FACTOR: u32 = 3;
 /// The longest pause. A batch may be slow because a shard has lost its leader.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// How many documents the batches of a scan have. They grow, so that it is known whether others
@@ -148,19 +148,20 @@ impl<'a> DocumentCopy<'a> {
     /// Copies each document once. Other writers keep most of the time of the shards. It ends early
     /// where it meets only new documents, since these may come faster than it goes.
     async fn scan(&self, passed: &mut [Passed]) -> Result<()> {
-        let (mut most, mut pace) = (FIRST_BATCH, Pace::FASTEST);
+        let (mut most, mut is_written) = (FIRST_BATCH, false);
         while passed.iter().any(|it| !it.is_scanned && (it.has_unchanged || most < LARGEST_BATCH)) {
             most = (most * 2).min(LARGEST_BATCH);
             let before: Vec<DatabaseTotals> = passed.iter().map(|lane| lane.totals).collect();
             for (lane @ (shard, database), passed) in self.lanes.iter().copied().zip(&mut *passed) {
                 if passed.is_scanned {
                     passed.totals = self.reconciler.totals(shard, database, STEP_TIMEOUT).await?;
-                    continue;
+                } else if is_written {
+                    *passed = self.pass_and_pause(lane, most).await?;
+                } else {
+                    *passed = self.pass(lane, None, most, Pace::FASTEST).await?;
                 }
-                *passed = self.paced_pass(lane, None, most, pace).await?;
             }
-            let is_written = passed.iter().map(|lane| lane.totals).ne(before);
-            pace = if is_written { Pace::SLOWEST } else { Pace::FASTEST };
+            is_written = passed.iter().map(|lane| lane.totals).ne(before);
         }
         Ok(())
     }
@@ -238,23 +239,18 @@ impl<'a> DocumentCopy<'a> {
     async fn round(&self, before: &[Passed], most: u32, pace: Pace) -> Result<Vec<Passed>> {
         let pass = |(at, lane): (usize, &Lane)| {
             let after = before.get(at).and_then(|it| it.last_change.as_ref());
-            self.paced_pass(*lane, after, most, pace)
+            self.pass(*lane, after, most, pace)
         };
         let passes: Vec<_> = self.lanes.iter().enumerate().map(pass).collect();
         stream::iter(passes).buffered(pace.lanes_at_once()).try_collect().await
     }
 
-    async fn paced_pass(
-        &self,
-        lane: Lane,
-        after: Option<&DocumentId>,
-        most: u32,
-        pace: Pace,
-    ) -> Result<Passed> {
+    /// Copies one batch of the scan, and then leaves the shards to other writers.
+    async fn pass_and_pause(&self, lane: Lane, most: u32) -> Result<Passed> {
         let env = &self.reconciler.env;
         let begun = env.instant();
-        let passed = self.pass(lane, after, most, pace).await?;
-        if pace.pauses && (passed.changes > 0 || !passed.is_scanned) {
+        let passed = self.pass(lane, None, most, Pace::SLOWEST).await?;
+        if !passed.is_scanned {
             env.sleep((env.instant().elapsed_since(begun) * PAUSE_FACTOR).min(LONGEST_PAUSE)).await;
         }
         Ok(passed)

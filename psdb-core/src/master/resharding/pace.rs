@@ -11,7 +11,7 @@ use crate::types::{Error, Result};
 /// Writers can wait for a round with so many changes.
 const FEW_CHANGES: u64 = 1_024;
 /// A round has to shorten the backlog by one in this many of the changes that it has copied.
-const GAINED_ONE_IN: u64 = 4;
+const GAINED_ONE_IN: u64 = 2;
 /// Writers that the fastest pace does not outrun have to wait for a rest that takes this long.
 const LONGEST_REST: Duration = Duration::from_secs(2);
 /// A chase fails after so many rounds at the fastest pace without a new smallest backlog.
@@ -25,14 +25,12 @@ const PARTS: usize = 16;
 pub(super) struct Pace {
     /// How many requests to the target are under way.
     requests: usize,
-    /// Whether a pause follows each batch.
-    pub(super) pauses: bool,
 }
 
 impl Pace {
     /// A large batch costs less than many small ones. Sent part by part, it delays writers little.
-    pub(super) const SLOWEST: Pace = Pace { requests: 1, pauses: true };
-    pub(super) const FASTEST: Pace = Pace { requests: 8 * PARTS, pauses: false };
+    pub(super) const SLOWEST: Pace = Pace { requests: 4 };
+    pub(super) const FASTEST: Pace = Pace { requests: 8 * PARTS };
 
     /// This many batches are in memory.
     pub(super) fn lanes_at_once(self) -> usize {
@@ -44,8 +42,7 @@ impl Pace {
     }
 
     fn faster(self) -> Pace {
-        let requests = if self.pauses { 1 } else { self.requests * 2 };
-        Pace { requests: requests.min(Pace::FASTEST.requests), pauses: false }
+        Pace { requests: (self.requests * 2).min(Pace::FASTEST.requests) }
     }
 }
 
@@ -133,7 +130,7 @@ mod tests {
         let took = LONGEST_REST / 2;
         for _ in 0..10_000 {
             let pace = chase.pace();
-            backlog += changes * (1 + u64::from(pace.pauses)) / pace.requests as u64;
+            backlog += changes / pace.requests as u64;
             let copied = backlog.min(8_192);
             backlog -= copied;
             if chase.ends_with(Round { copied, left: backlog, is_scanned: true, took }).ok()? {
@@ -146,19 +143,19 @@ mod tests {
     #[test]
     fn a_backlog_alone_is_no_reason_to_hurry() {
         assert_eq!(chase(0, 0), Some((Pace::SLOWEST, 0)));
-        assert_eq!(chase(1_000_000, 500), Some((Pace::SLOWEST, 1_000)));
+        assert_eq!(chase(1_000_000, 4_000), Some((Pace::SLOWEST, 1_000)));
     }
 
     #[test]
     fn the_pace_rises_until_few_changes_are_left() {
-        let without_pauses = |requests| Pace { requests, pauses: false };
-        assert_eq!(chase(100_000, 1_000), Some((without_pauses(1), 1_000)));
-        assert_eq!(chase(100_000, 7_000), Some((without_pauses(8), 875)));
+        assert_eq!(chase(100_000, 8_000), Some((Pace { requests: 8 }, 1_000)));
+        assert_eq!(chase(100_000, 28_000), Some((Pace { requests: 32 }, 875)));
     }
 
     #[test]
     fn the_fastest_pace_ends_unless_the_writers_outrun_it() {
-        assert_eq!(chase(100_000, 640_000), Some((Pace::FASTEST, 5_000)));
+        assert_eq!(chase(100_000, 512_000), Some((Pace::FASTEST, 4_000)));
+        assert_eq!(chase(100_000, 640_000), Some((Pace::FASTEST, 8_192)), "a short rest is left");
         assert_eq!(chase(100_000, 1_280_000), None);
     }
 
