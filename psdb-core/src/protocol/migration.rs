@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!          copy       switch                                undo
-//! source   Leaving ─► Switching ─► Committed ───► Moved ──► Returning ─────────────► no mark
-//! target   Arriving ──────────────────► no mark ──────────► Closed ─► Abandoned ─► deleted
+//! source   Leaving ─► Switching ─► Committed ───► Moved ──► Returning ─► Returned ──► no mark
+//! target   Arriving ──────────────────► no mark ──────────────► Closed ───► Abandoned ─► deleted
 //! ```
 //! The mark is one of the definitions of a database, so it takes their way to the shards.
 //!
@@ -34,6 +34,8 @@ pub enum MigrationPhase {
     Moved,
     /// It had moved, and that is being undone.
     Returning,
+    /// It had moved, and its copy has no write of its own and is being deleted.
+    Returned,
     /// It is the copy, before the switch.
     Arriving,
     /// It is the copy after the switch, and that is being undone.
@@ -44,12 +46,13 @@ pub enum MigrationPhase {
 
 impl MigrationPhase {
     /// All phases.
-    pub(crate) const ALL: [MigrationPhase; 8] = [
+    pub(crate) const ALL: [MigrationPhase; 9] = [
         MigrationPhase::Leaving,
         MigrationPhase::Switching,
         MigrationPhase::Committed,
         MigrationPhase::Moved,
         MigrationPhase::Returning,
+        MigrationPhase::Returned,
         MigrationPhase::Arriving,
         MigrationPhase::Closed,
         MigrationPhase::Abandoned,
@@ -63,6 +66,7 @@ impl MigrationPhase {
             MigrationPhase::Committed => "committed",
             MigrationPhase::Moved => "moved",
             MigrationPhase::Returning => "returning",
+            MigrationPhase::Returned => "returned",
             MigrationPhase::Arriving => "arriving",
             MigrationPhase::Closed => "closed",
             MigrationPhase::Abandoned => "abandoned",
@@ -76,10 +80,12 @@ impl MigrationPhase {
 
     /// Whether the copy of a source in this phase may have accepted writes.
     pub(crate) fn has_switched(self) -> bool {
-        matches!(
-            self,
-            MigrationPhase::Committed | MigrationPhase::Moved | MigrationPhase::Returning
-        )
+        matches!(self, MigrationPhase::Committed | MigrationPhase::Moved) || self.is_on_way_back()
+    }
+
+    /// Whether the switch of a source in this phase is being undone.
+    pub(crate) fn is_on_way_back(self) -> bool {
+        matches!(self, MigrationPhase::Returning | MigrationPhase::Returned)
     }
 
     /// Whether a database in this phase is a copy that has no write of its own.
@@ -103,6 +109,8 @@ pub struct MigrationMark<'a> {
     pub takes_all: bool,
     /// Whether the feed of the source is on only for the migration.
     pub owns_feed: bool,
+    /// On a source that has switched: the id that its copy had then.
+    pub copy: Option<DatabaseId>,
     /// On the source: the address of the target.
     pub address: &'a str,
     /// On the target: it has all changes up to this token of the source. Empty before the first
@@ -142,7 +150,10 @@ impl<'a> MigrationMark<'a> {
                 return Err(Error::moved(self.address));
             }
             MigrationPhase::Arriving => "it is a copy that waits for 'migrate switch'",
-            MigrationPhase::Returning | MigrationPhase::Closed | MigrationPhase::Abandoned => {
+            MigrationPhase::Returning
+            | MigrationPhase::Returned
+            | MigrationPhase::Closed
+            | MigrationPhase::Abandoned => {
                 "its migration is being undone; if that was interrupted, repeat 'migrate undo'"
             }
         };

@@ -3,6 +3,7 @@
 //!
 //! **See also:** the simulation's workload `migration`, which adds concurrent clients and faults.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +48,20 @@ impl Sides {
         self.old.client().migration_to(&self.new.client(), ADDRESS).databases(names.iter().copied())
     }
 
+    /// Drops a call as soon as all sources are in this phase.
+    async fn interrupt_in(&self, phase: MigrationPhase, call: impl Future<Output: Debug>) {
+        let is_reached = async {
+            while !phases(self.old.client()).await.iter().all(|it| *it == phase) {
+                self.new.env().sleep(DELAY / 4).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = is_reached => {}
+            ended = call => panic!("it has ended: {ended:?}"),
+        }
+    }
+
     async fn assert_equal(&self) {
         assert_eq!(documents(&self.copy()).await, documents(&self.users).await);
     }
@@ -65,7 +80,7 @@ async fn phases(client: Client) -> Vec<MigrationPhase> {
 }
 
 #[track_caller]
-fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, words: &str) {
+fn assert_refused<T: Debug>(result: Result<T, Error>, words: &str) {
     let error = result.expect_err(words);
     assert!(error.to_string().contains(words), "{error}");
     assert_eq!(error.outcome(), Outcome::NotApplied, "{error}");
@@ -255,24 +270,58 @@ async fn an_undo_loses_no_write_unless_it_is_forced() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_undo_knows_its_copy_from_another_database_of_that_name() {
+    let sides = sides(3).await;
+    let new = sides.new.client();
+    for reshards in [true, false] {
+        sides.migration.copy().await.expect("copies");
+        sides.migration.switch().await.expect("switches");
+        if reshards {
+            sides.copy().reshard(3).await.expect("reshards");
+            sides.migration.undo().await.expect("it is still the copy");
+        }
+    }
+
+    new.delete_database("notes").await.expect("deletes");
+    let other = new.create_database("notes").await.expect("it is as empty as the copy");
+    assert_refused(sides.migration.undo().await, "'notes' was deleted in the target");
+    other.insert_one(&json!({})).await.expect("it is left alone");
+    sides.copy().update_one(&user(0), COUNT_UP).await.expect("it still accepts writes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_undo_accepts_only_its_own_deletions() {
+    for (phase, is_undone) in [(MigrationPhase::Returning, false), (MigrationPhase::Returned, true)]
+    {
+        let sides = sides(3).await;
+        sides.new.delay(DELAY);
+        sides.migration.copy().await.expect("copies");
+        sides.migration.switch().await.expect("switches");
+        sides.interrupt_in(phase, sides.migration.undo()).await;
+
+        sides.new.client().delete_database("users").await.expect("deletes");
+        assert_eq!(sides.migration.undo().await.is_ok(), is_undone);
+        assert_eq!(sides.users.update_one(&user(0), COUNT_UP).await.is_ok(), is_undone);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_switch_keeps_its_source_until_it_is_repeated() {
     let sides = sides(3).await;
     let old = sides.old.client();
     sides.new.delay(DELAY);
     sides.migration.copy().await.expect("copies");
-    let is_committed = async {
-        while !phases(old.clone()).await.iter().all(|it| *it == MigrationPhase::Committed) {
-            sides.new.env().sleep(DELAY / 4).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = is_committed => {}
-        ended = sides.migration.switch() => panic!("it has ended: {ended:?}"),
-    }
+    sides.interrupt_in(MigrationPhase::Committed, sides.migration.switch()).await;
 
     assert_refused(old.delete_database("users").await, "its switch is not complete");
     assert_refused(sides.migration.copy().await, "is not complete; repeat that");
+
+    // Another database of that name is not taken for a copy that has been opened.
+    let new = sides.new.client();
+    new.delete_database("users").await.expect("deletes");
+    new.create_database("users").await.expect("creates");
+    assert_refused(sides.migration.switch().await, "the target has another database of this name");
+    new.delete_database("users").await.expect("deletes");
     sides.migration.switch().await.expect("continues");
     sides.assert_equal().await;
     old.delete_database("users").await.expect("deletes");

@@ -81,7 +81,7 @@ pub(super) async fn to_switch(client: &Client, peer: u64, names: &[String]) -> R
     let mut sources = one_migration(marked, names, what)?;
     check_whole(client, &sources).await?;
     let marks = || sources.iter().filter_map(Marked::mark);
-    if let Some(mark) = marks().find(|mark| mark.phase == MigrationPhase::Returning) {
+    if let Some(mark) = marks().find(|mark| mark.phase.is_on_way_back()) {
         mark.check_accepts_writes()?;
     }
     if marks().any(|mark| mark.takes_all) && !sources.iter().any(Marked::has_switched) {

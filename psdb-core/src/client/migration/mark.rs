@@ -41,6 +41,20 @@ impl Marked {
         self.phase().is_some_and(MigrationPhase::has_switched)
     }
 
+    /// Whether it has switched to `found`, and not to another database of that name.
+    pub(super) async fn has_switched_to(&self, found: &Marked) -> Result<bool> {
+        let Some(id) = self.mark().and_then(|mark| mark.copy).filter(|_| self.has_switched())
+        else {
+            return Ok(false);
+        };
+        if id == found.info.id {
+            return Ok(true);
+        }
+        let router = found.database.router();
+        let route = router.fetch_route(found.name(), router.deadline(found.database.timeout()));
+        Ok(route.await?.has_had_id(id))
+    }
+
     /// Refuses a user who may not change it. The masters also check an edit that changes nothing.
     pub(super) async fn check_permission(&self) -> Result<()> {
         self.database.redefine(&|_| Ok(())).await.map(drop)

@@ -52,7 +52,10 @@ impl Mirror {
         let own = source.mark().ok_or_else(migration_overtaken)?;
         let mark = copy_mark(own.number, origin);
         let found = migration.find_copy(source.name()).await?;
-        let open = found.as_ref().filter(|copy| source.has_switched() && copy.mark().is_none());
+        let open = match &found {
+            Some(it) if it.mark().is_none() && source.has_switched_to(it).await? => Some(it),
+            _ => None,
+        };
         if let Some(copy) = open {
             // An earlier switch may have ended before the shards knew.
             copy.database.await_shards(&DefinitionName::Migration.into()).await?;
@@ -243,6 +246,21 @@ impl Mirror {
         Ok(())
     }
 
+    /// Makes the refusals of the source permanent, and tells it which database is its copy.
+    pub(super) async fn commit(&mut self) -> Result<()> {
+        let copy = self.copy.as_ref().map(|copy| copy.info.id);
+        let edit = |all: &mut Vec<IndexDefinition>| {
+            MigrationMark::edit(all, &|mark| {
+                if !mark.phase.has_switched() {
+                    mark.phase = MigrationPhase::Committed;
+                }
+                mark.copy = copy.or(mark.copy);
+            });
+            Ok(())
+        };
+        self.source.change(&edit).await
+    }
+
     /// Lets the copy accept writes. It gets a new feed if the source has one.
     pub(super) async fn open_for_writes(&mut self) -> Result<()> {
         let Some(copy) = &mut self.copy else { return Ok(()) };
@@ -291,6 +309,7 @@ pub(super) fn copy_mark(number: u64, origin: u64) -> MigrationMark<'static> {
         peer: origin,
         takes_all: false,
         owns_feed: false,
+        copy: None,
         address: "",
         token: "",
     }

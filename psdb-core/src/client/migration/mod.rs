@@ -282,6 +282,7 @@ impl Migration {
             peer,
             takes_all: takes_all || known.is_some_and(|known| known.takes_all),
             owns_feed: false,
+            copy: None,
             address: &self.address,
             token: "",
         };
@@ -349,10 +350,10 @@ impl Migration {
     async fn commit(&self, mirrors: &mut [Mirror]) -> Result<()> {
         let was_committed = mirrors.iter().all(|mirror| mirror.source.has_switched());
         let steps = async {
-            each(mirrors, &|it| Box::pin(raise(&mut it.source, MigrationPhase::Switching))).await?;
+            each(mirrors, &|it| Box::pin(fence(&mut it.source))).await?;
             self.round(mirrors).await?;
             saved_tokens::take_over(&self.source, &self.target, mirrors[0].source.name()).await?;
-            each(mirrors, &|it| Box::pin(raise(&mut it.source, MigrationPhase::Committed))).await
+            each(mirrors, &|it| Box::pin(it.commit())).await
         };
         let (env, after) = (self.source.router.env(), self.source.timeout);
         let committed = env.timeout(after, steps).await.unwrap_or_else(|_| {
@@ -439,7 +440,7 @@ async fn mark_source(source: &mut Marked, definition: IndexDefinition) -> Result
         if let Some(known) = MigrationMark::among(all) {
             mark.owns_feed = known.owns_feed;
             if known.phase.has_switched() {
-                mark.phase = known.phase;
+                (mark.phase, mark.copy) = (known.phase, known.copy);
             }
         }
         if all.iter().all(|definition| definition.feed().is_none()) {
@@ -455,9 +456,10 @@ async fn mark_source(source: &mut Marked, definition: IndexDefinition) -> Result
     Ok(())
 }
 
-/// Takes a new turn at a source, in this phase unless it has switched already.
-async fn raise(source: &mut Marked, phase: MigrationPhase) -> Result<()> {
-    source.enter(source.phase().filter(|known| known.has_switched()).unwrap_or(phase)).await
+/// Takes a new turn at a source, which refuses writes from then on.
+async fn fence(source: &mut Marked) -> Result<()> {
+    let switched = source.phase().filter(|known| known.has_switched());
+    source.enter(switched.unwrap_or(MigrationPhase::Switching)).await
 }
 
 fn names_of(all: &[Marked]) -> Vec<String> {

@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! 1. take a turn at the sources     2. take one at the copies, and close those that accept writes
-//! 3. compare these with their sources      4. delete the copies      5. remove the marks
+//! 3. compare these with their sources, and note that there
+//! 4. delete the copies              5. remove the marks
 //! ```
 //! A switch takes its turn at a copy, then one at the source, and then opens the copy. So after
 //! steps 1 and 2 no switch that is under way opens one.
 //!
-//! Invariant: a source accepts writes again only after its copy is gone, unless the user forces it.
+//! Invariant: a source accepts writes again only after an undo has found no write in its copy, and
+//! that is gone; unless the user forces it.
 
 use super::mark::{Marked, set_mark};
 use super::mirror::copy_mark;
@@ -18,6 +20,11 @@ use crate::client::backup::snapshot::totals_of;
 use crate::protocol::{IndexDefinition, MigrationMark, MigrationPhase, migration_overtaken};
 use crate::transport::BoxFuture;
 use crate::types::{Error, PlantedBug, Result, is_planted};
+
+/// Why a switch is not undone.
+const DELETED: &str = "was deleted in the target, and may have moved on from there";
+const CHANGED: &str = "has changed in the target since the switch: by a write, by expiry, or by a \
+                       new index or constraint";
 
 impl Migration {
     /// Undoes the migration: deletes the copies, and lets the sources accept writes again. Returns
@@ -31,40 +38,45 @@ impl Migration {
         Box::pin(async move {
             let [origin, peer] = self.cluster_numbers().await?;
             let mut sources = choice::to_undo(&self.source, Some(peer), &self.databases).await?;
+            // An undo that has begun may have closed copies, which a refusal has to open again.
+            let has_begun =
+                sources.iter().filter_map(Marked::phase).any(MigrationPhase::is_on_way_back);
             for source in &sources {
-                // Only an undo that has begun may have deleted the copy of a switched source.
-                let is_returning = source.phase() == Some(MigrationPhase::Returning);
                 match self.own_copy(source, origin).await? {
                     Some(copy) => copy.check_permission().await.map_err(in_the_target)?,
-                    None if source.has_switched() && !is_returning => {
-                        return Err(not_without_force(source.name(), "was deleted in the target"));
+                    None if source.has_switched() && !has_begun => {
+                        return Err(not_without_force(source.name(), DELETED));
                     }
                     None => {}
                 }
             }
             each(&mut sources, &|source| Box::pin(begin_return(source))).await?;
 
-            let mut copies = Vec::new();
+            let (mut copies, mut refusal) = (Vec::new(), None);
             for source in &sources {
                 if let Some(mut copy) = self.own_copy(source, origin).await? {
                     close(&mut copy, source, origin).await?;
                     copies.push((source, copy));
+                } else if source.phase() == Some(MigrationPhase::Returning) {
+                    refusal = Some(not_without_force(source.name(), DELETED));
                 }
             }
-            let changed = self.first_changed(&copies).await?.map(str::to_owned);
+            if refusal.is_none() {
+                let changed = self.first_changed(&copies).await?;
+                refusal = changed.map(|name| not_without_force(name, CHANGED));
+            }
             let mut copies: Vec<Marked> = copies.into_iter().map(|(_, copy)| copy).collect();
-            if let Some(name) = changed {
+            if let Some(refusal) = refusal {
                 each(&mut copies, &|copy| Box::pin(reopen(copy))).await?;
                 let is_open = copies.iter().all(|copy| copy.mark().is_none());
                 let phase = if is_open { MigrationPhase::Moved } else { MigrationPhase::Committed };
                 sources.retain(Marked::has_switched);
                 each(&mut sources, &|source| Box::pin(source.enter(phase))).await?;
-                let change = "has changed in the target since the switch: by a write, by expiry, \
-                              or by a new index or constraint";
-                return Err(not_without_force(&name, change));
+                return Err(refusal);
             }
 
             saved_tokens::take_over(&self.target, &self.source, sources[0].name()).await?;
+            each(&mut sources, &|source| Box::pin(confirm_return(source))).await?;
             each(&mut copies, &|copy| Box::pin(copy.enter(MigrationPhase::Abandoned))).await?;
             for copy in &copies {
                 self.delete_copy(copy).await?;
@@ -82,12 +94,12 @@ impl Migration {
                 let is_own = source.mark().is_some_and(|own| own.number == mark.number);
                 Ok(is_own.then_some(copy))
             }
-            None if source.has_switched() => Ok(Some(copy)),
-            Some(_) if source.has_switched() => Err(Error::NotReady {
+            _ if !source.has_switched_to(&copy).await? => Ok(None),
+            None => Ok(Some(copy)),
+            Some(_) => Err(Error::NotReady {
                 what: format!("undoing the migration of database '{}'", source.name()),
                 reason: "the target has it in another migration; undo that one first".into(),
             }),
-            _ => Ok(None),
         }
     }
 
@@ -133,9 +145,17 @@ impl Client {
 }
 
 async fn begin_return(source: &mut Marked) -> Result<()> {
-    let phase =
-        if source.has_switched() { MigrationPhase::Returning } else { MigrationPhase::Leaving };
+    let phase = match source.phase() {
+        Some(MigrationPhase::Returned) => MigrationPhase::Returned,
+        _ if source.has_switched() => MigrationPhase::Returning,
+        _ => MigrationPhase::Leaving,
+    };
     source.enter(phase).await
+}
+
+/// Tells a source that has switched that its copy may be missing from now on.
+async fn confirm_return(source: &mut Marked) -> Result<()> {
+    if source.has_switched() { source.enter(MigrationPhase::Returned).await } else { Ok(()) }
 }
 
 /// Takes a turn at a copy. One that accepts writes refuses them from now on.

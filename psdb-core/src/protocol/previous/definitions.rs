@@ -24,7 +24,7 @@ use crate::protocol::{
     Pending,
 };
 use crate::query::time_field::TimeUnit;
-use crate::types::IndexName;
+use crate::types::{DatabaseId, IndexName};
 
 const MARK: &str = "\0\0";
 const UNIQUE: &str = "\0\0unique";
@@ -130,6 +130,7 @@ fn migration_mark([state, address, token]: [Option<&str>; 3]) -> Option<Migratio
         peer: next()?,
         takes_all: next()? == 1,
         owns_feed: next()? == 1,
+        copy: next().map(DatabaseId),
         address: address?,
         token: token?,
     })
@@ -158,8 +159,9 @@ impl From<Definition<'_>> for IndexDefinition {
                 let MigrationMark { number, turn, peer, address, token, .. } = mark;
                 let phase = mark.phase.as_str();
                 let [all, feed] = [mark.takes_all, mark.owns_feed].map(u8::from);
+                let copy = mark.copy.map(|id| format!(" {}", id.0)).unwrap_or_default();
                 carried.extend([
-                    format!("{MIGRATION}{phase} {number} {turn} {peer} {all} {feed}"),
+                    format!("{MIGRATION}{phase} {number} {turn} {peer} {all} {feed}{copy}"),
                     format!("{TARGET}{address}"),
                     format!("{TOKEN}{token}"),
                     FEED.into(),
@@ -197,11 +199,12 @@ mod tests {
             peer: 3,
             takes_all: true,
             owns_feed: false,
+            copy: Some(DatabaseId(4)),
             address: "psdb://a:1",
             token: "",
         };
         let marks =
-            ["\0\0migration moved 1 2 3 1 0", "\0\0to psdb://a:1", "\0\0after ", "\0\0feed "];
+            ["\0\0migration moved 1 2 3 1 0 4", "\0\0to psdb://a:1", "\0\0after ", "\0\0feed "];
 
         for (definition, form) in [
             // Indexes keep their names.
