@@ -315,17 +315,27 @@ async fn an_interrupted_switch_keeps_its_source_until_it_is_repeated() {
 
     assert_refused(old.delete_database("users").await, "its switch is not complete");
     assert_refused(sides.migration.copy().await, "is not complete; repeat that");
-
-    // Another database of that name is not taken for a copy that has been opened.
-    let new = sides.new.client();
-    new.delete_database("users").await.expect("deletes");
-    new.create_database("users").await.expect("creates");
-    assert_refused(sides.migration.switch().await, "the target has another database of this name");
-    new.delete_database("users").await.expect("deletes");
     sides.migration.switch().await.expect("continues");
     sides.assert_equal().await;
     old.delete_database("users").await.expect("deletes");
     sides.copy().update_one(&user(0), COUNT_UP).await.expect("updates");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_switch_ends_only_at_its_copy() {
+    let sides = sides(3).await;
+    let new = sides.new.client();
+    sides.new.delay(DELAY);
+    sides.migration.copy().await.expect("copies");
+    sides.interrupt_in(MigrationPhase::Committed, sides.migration.switch()).await;
+
+    // The source cannot know whether it has accepted writes.
+    new.delete_database("users").await.expect("deletes");
+    assert_refused(sides.migration.switch().await, "'users' was deleted in the target");
+    new.create_database("users").await.expect("creates");
+    assert_refused(sides.migration.switch().await, "'users' was deleted in the target");
+    assert_refused(sides.migration.undo().await, "'users' was deleted in the target");
+    assert_eq!(phases(sides.old.client()).await, [MigrationPhase::Committed; 2]);
 }
 
 #[tokio::test(start_paused = true)]

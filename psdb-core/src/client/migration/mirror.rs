@@ -16,6 +16,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 
 use super::mark::{Marked, set_mark};
+use super::undo::{DELETED, not_without_force};
 use super::{Migration, Progress};
 use crate::client::backup::snapshot::totals_of;
 use crate::client::database::shard_of;
@@ -52,10 +53,11 @@ impl Mirror {
         let own = source.mark().ok_or_else(migration_overtaken)?;
         let mark = copy_mark(own.number, origin);
         let found = migration.find_copy(source.name()).await?;
-        let open = match &found {
-            Some(it) if it.mark().is_none() && source.has_switched_to(it).await? => Some(it),
+        let switched_to = match &found {
+            Some(it) if source.has_switched_to(it).await? => Some(it),
             _ => None,
         };
+        let open = switched_to.filter(|it| it.phase().is_none_or(MigrationPhase::is_of_source));
         if let Some(copy) = open {
             // An earlier switch may have ended before the shards knew.
             copy.database.await_shards(&DefinitionName::Migration.into()).await?;
@@ -63,6 +65,9 @@ impl Mirror {
         if open.is_some() || own.phase == MigrationPhase::Moved {
             let totals = totals_of(&migration.source, &source.info, None).await?;
             return Ok(Mirror { source, copy: None, totals });
+        }
+        if source.has_switched() && switched_to.is_none() {
+            return Err(not_without_force("the switch", source.name(), DELETED));
         }
 
         let mut copy = match found {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 1. take a turn at the sources     2. take one at the copies, and close those that accept writes
-//! 3. compare these with their sources, and note that there
+//! 3. compare these with their sources, and take another turn there
 //! 4. delete the copies              5. remove the marks
 //! ```
 //! A switch takes its turn at a copy, then one at the source, and then opens the copy. So after
@@ -21,8 +21,9 @@ use crate::protocol::{IndexDefinition, MigrationMark, MigrationPhase, migration_
 use crate::transport::BoxFuture;
 use crate::types::{Error, PlantedBug, Result, is_planted};
 
-/// Why a switch is not undone.
-const DELETED: &str = "was deleted in the target, and may have moved on from there";
+const UNDO: &str = "undoing the migration";
+/// What may have become of a copy after the switch.
+pub(super) const DELETED: &str = "was deleted in the target, and may have moved on from there";
 const CHANGED: &str = "has changed in the target since the switch: by a write, by expiry, or by a \
                        new index or constraint";
 
@@ -45,7 +46,7 @@ impl Migration {
                 match self.own_copy(source, origin).await? {
                     Some(copy) => copy.check_permission().await.map_err(in_the_target)?,
                     None if source.has_switched() && !has_begun => {
-                        return Err(not_without_force(source.name(), DELETED));
+                        return Err(not_without_force(UNDO, source.name(), DELETED));
                     }
                     None => {}
                 }
@@ -58,12 +59,12 @@ impl Migration {
                     close(&mut copy, source, origin).await?;
                     copies.push((source, copy));
                 } else if source.phase() == Some(MigrationPhase::Returning) {
-                    refusal = Some(not_without_force(source.name(), DELETED));
+                    refusal = Some(not_without_force(UNDO, source.name(), DELETED));
                 }
             }
             if refusal.is_none() {
                 let changed = self.first_changed(&copies).await?;
-                refusal = changed.map(|name| not_without_force(name, CHANGED));
+                refusal = changed.map(|name| not_without_force(UNDO, name, CHANGED));
             }
             let mut copies: Vec<Marked> = copies.into_iter().map(|(_, copy)| copy).collect();
             if let Some(refusal) = refusal {
@@ -153,9 +154,11 @@ async fn begin_return(source: &mut Marked) -> Result<()> {
     source.enter(phase).await
 }
 
-/// Tells a source that has switched that its copy may be missing from now on.
+/// Lets the copy of a source be deleted. It fails if a switch has begun since step 1.
 async fn confirm_return(source: &mut Marked) -> Result<()> {
-    if source.has_switched() { source.enter(MigrationPhase::Returned).await } else { Ok(()) }
+    let phase =
+        if source.has_switched() { MigrationPhase::Returned } else { MigrationPhase::Leaving };
+    source.enter(phase).await
 }
 
 /// Takes a turn at a copy. One that accepts writes refuses them from now on.
@@ -182,9 +185,9 @@ fn in_the_target(mut error: Error) -> Error {
     error
 }
 
-fn not_without_force(name: &str, change: &str) -> Error {
+pub(super) fn not_without_force(what: &str, name: &str, change: &str) -> Error {
     Error::NotReady {
-        what: "undoing the migration".into(),
+        what: what.into(),
         reason: format!(
             "'{name}' {change}. To give up what was written there, use 'migrate undo --force'"
         ),
