@@ -215,6 +215,6 @@ impl MigrationBatch {
 
 /// The error of a step whose turn is over.
 pub(crate) fn migration_overtaken() -> Error {
-    let reason = "another command has continued or undone it".into();
+    let reason = "another command has continued or undone it; 'migrate' shows the state".into();
     Error::NotReady { what: "this step of the migration".into(), reason }
 }

@@ -184,7 +184,8 @@ async fn only_one_side_accepts_changes() {
     sides.assert_equal().await;
 
     copy.update_one(&user(0), COUNT_UP).await.expect("updates");
-    assert_refused(sides.migration.switch().await, "it is complete already");
+    assert_refused(sides.migration.switch().await, "complete already for database 'users'");
+    assert_refused(sides.of(&["notes"]).switch().await, "'notes' is in no migration");
     assert_eq!(copy.get(&user(0)).await.expect("reads").map(|it| it.version()), Some(3));
     assert_refused(sides.of(&["users"]).copy().await, "has moved already");
 

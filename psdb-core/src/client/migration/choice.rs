@@ -72,9 +72,13 @@ pub(super) async fn to_switch(client: &Client, peer: u64, names: &[String]) -> R
     marked.retain(|it| it.mark().is_some_and(|mark| mark.peer == peer));
     let unfinished = numbers_of(&marked, &|it| it.phase() != Some(MigrationPhase::Moved));
     let has_ended = |it: &Marked| it.mark().is_some_and(|mark| !unfinished.contains(&mark.number));
-    let is_meant = |it: &Marked| names.contains(&it.info.name) || unfinished.is_empty();
-    if marked.iter().any(|it| is_meant(it) && has_ended(it)) {
-        return Err(refusal(what, "it is complete already, and nothing was changed"));
+    let is_meant = |it: &Marked| match names {
+        [] => unfinished.is_empty(),
+        names => names.contains(&it.info.name),
+    };
+    if let Some(name) = marked.iter().find(|it| is_meant(it) && has_ended(it)).map(Marked::name) {
+        let reason = format!("it is complete already for database '{name}'; nothing was changed");
+        return Err(refusal(what, &reason));
     }
     marked.retain(|it| !has_ended(it));
 
