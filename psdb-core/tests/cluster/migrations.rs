@@ -330,7 +330,7 @@ async fn an_interrupted_switch_ends_only_at_its_copy() {
     sides.migration.copy().await.expect("copies");
     sides.interrupt_in(MigrationPhase::Committed, sides.migration.switch()).await;
 
-    // The source cannot know whether it has accepted writes.
+    // The source cannot know whether the deleted copy has accepted writes.
     new.delete_database("users").await.expect("deletes");
     assert_refused(sides.migration.switch().await, "'users' was deleted in the target");
     new.create_database("users").await.expect("creates");

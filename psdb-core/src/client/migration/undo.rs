@@ -8,8 +8,8 @@
 //! A switch takes its turn at a copy, then one at the source, and then opens the copy. So after
 //! steps 1 and 2 no switch that is under way opens one.
 //!
-//! Invariant: a source accepts writes again only after an undo has found no write in its copy, and
-//! that is gone; unless the user forces it.
+//! Invariant: unless the user forces it, a source accepts writes again only after an undo has found
+//! its copy unchanged, and the copy is deleted.
 
 use super::mark::{Marked, set_mark};
 use super::mirror::copy_mark;

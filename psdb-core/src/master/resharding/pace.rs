@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use crate::types::{Error, Result};
 
-/// Writers can wait for a round with so many changes.
+/// Writers can wait for a round with up to this many changes.
 const FEW_CHANGES: u64 = 1_024;
 /// A round has to shorten the backlog by one in this many of the changes that it has copied.
 const GAINED_ONE_IN: u64 = 2;
-/// Writers that the fastest pace does not outrun have to wait for a rest that takes this long.
+/// If the fastest pace gains too little, writers wait for the rest, unless that takes longer.
 const LONGEST_REST: Duration = Duration::from_secs(2);
-/// A chase fails after so many rounds at the fastest pace without a new smallest backlog.
+/// A chase fails after this many rounds at the fastest pace without a new smallest backlog.
 const FUTILE_ROUNDS: u32 = 30;
 
 /// How many shards of the target get their parts of one batch at once, at most.
