@@ -168,6 +168,10 @@ With -v the number of stored documents is reported.
   --quote C|none                 the character around values
   --header-line N                the line that names the fields; the lines above it are left out
   --no-header                    no line does: the fields are column_1, column_2, ...
+  --header-rows N                the header has N rows, whose names are joined
+  --skip-footer N                leave out the last N rows, such as sums or notes
+  --range B3:F20                 read only these cells, header included
+  --amounts                      read $5 as 5, 37% as 0.37 and (5) as -5
   --decimal .|,                  the decimal mark of numbers
   --thousands C|space|none       the character between their groups of digits
   --null WORD,...                the values that are null, instead of NULL, NA, n/a and the like

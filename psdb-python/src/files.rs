@@ -47,6 +47,10 @@ struct Options {
     delimiter: Option<char>,
     quote: Option<String>,
     header_line: Option<u64>,
+    header_rows: Option<u64>,
+    skip_footer: u64,
+    range: Option<String>,
+    amounts: bool,
     decimal: Option<char>,
     thousands: Option<String>,
     null: Option<Vec<String>>,
@@ -251,6 +255,10 @@ impl Options {
             Some(0) => Header::None,
             Some(line) => Header::Line(line),
         };
+        csv.header_rows = self.header_rows;
+        csv.skip_footer = self.skip_footer;
+        csv.range = self.range;
+        csv.amounts = self.amounts;
         csv.decimal = self.decimal;
         csv.thousands = mark("thousands", self.thousands)?;
         csv.null_words = self.null;

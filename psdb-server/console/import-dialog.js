@@ -44,6 +44,9 @@ const TEXT_OPTIONS = [
   ["thousands", "Thousands mark", ", or none"],
   ["null", "Words for null", "NA,-"],
   ["header_line", "Header line", "1"],
+  ["header_rows", "Rows of the header", "2"],
+  ["skip_footer", "Last rows to leave out", "0"],
+  ["range", "Range of cells", "B3:F20"],
   ["encoding", "Encoding", "windows-1250"],
   ["sheet", "Sheet", "Sheet1"],
   ["path", "Path in JSON", "data.items"],
@@ -51,6 +54,7 @@ const TEXT_OPTIONS = [
 ];
 const FLAGS = {
   no_header: "No header",
+  amounts: "$5 and 37% as numbers",
   features: "Features of GeoJSON",
   keep_extended_json: "Keep Extended JSON",
   nan_as_text: "NaN as text",

@@ -3,7 +3,8 @@
 //! A source that has to be read twice, or from its end, is copied. The copy spills like a large
 //! sort: into the node's directory, within its limit, and not into the reserve of the disk.
 
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -16,6 +17,13 @@ use crate::env::{Env, TemporaryFile};
 pub(super) const WORKBOOK_BYTES: u64 = 512 << 20;
 /// The part of a copy that is kept in memory.
 const MEMORY_BYTES: usize = 16 << 20;
+/// The largest source that is copied to be read from its end.
+pub(super) const MAX_COPY_BYTES: u64 = 1 << 30;
+
+/// Bytes that can be read in any order.
+pub(super) trait Seekable: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> Seekable for T {}
 
 /// What imports may use together. Clones share it.
 #[derive(Clone, Debug)]
@@ -39,6 +47,27 @@ impl ImportRoom {
 
     pub(super) fn copy(&self) -> SourceCopy {
         SourceCopy { env: self.env.clone(), first: Vec::new(), rest: None, len: 0, position: 0 }
+    }
+
+    /// Makes `bytes`, which begin with `magic`, readable in any order. `file` is where they come
+    /// from, and serves unless it is compressed. `None` if a copy would be too large.
+    pub(super) fn seekable(
+        &self,
+        bytes: Box<dyn Read + Send>,
+        file: Option<File>,
+        magic: [u8; 4],
+    ) -> io::Result<Option<Box<dyn Seekable>>> {
+        if let Some(mut file) = file
+            && start_of(&mut file)? == magic
+        {
+            return Ok(Some(Box::new(BufReader::new(file))));
+        }
+
+        let mut copy = self.copy();
+        if io::copy(&mut bytes.take(MAX_COPY_BYTES + 1), &mut copy)? > MAX_COPY_BYTES {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(BufReader::new(copy))))
     }
 
     /// Takes the memory of a workbook, until the result is dropped.
@@ -107,6 +136,16 @@ impl Seek for SourceCopy {
         self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
         Ok(self.position)
     }
+}
+
+/// The first bytes of a file. Its position stays.
+fn start_of(file: &mut File) -> io::Result<[u8; 4]> {
+    let position = file.stream_position()?;
+    let mut start = [0; 4];
+    file.rewind()?;
+    file.read_exact(&mut start)?;
+    file.seek(SeekFrom::Start(position))?;
+    Ok(start)
 }
 
 /// The error of a temporary file speaks of queries.

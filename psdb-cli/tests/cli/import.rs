@@ -138,7 +138,7 @@ fn other_files_are_refused_by_name() {
         ("x.xlsx", &b"PK\x03\x04....[Content_Types].xml"[..], "cut off or damaged"),
         ("text.xlsx", b"a,b\n1,2\n", "not a workbook"),
         ("x.parquet", b"PAR1\x15\0..", "Parquet"),
-        ("twice.csv", b"a,b,a\n1,2,3\n", "twice.csv:1: invalid document: two columns"),
+        ("open.csv", b"a,\"b\n", "open.csv:1: invalid document: the quote"),
         ("cut.json", b"{\"pets\": [\n{\"name\": \"Rex\"},\n{\"name\": \"Tom\"}\n", "is not closed"),
     ] {
         place.write(name, bytes);
@@ -285,6 +285,16 @@ fn guesses_about_csv_are_told_and_can_be_overruled() {
         let ran = place.run(&format!("import {file} {options}"));
         assert!(ran.code == 2 && ran.err.contains(reason), "{options}: {}", ran.err);
     }
+}
+
+/// The options for reports reach the reader.
+#[test]
+fn a_report_is_cut_to_its_table() {
+    let place = Place::new();
+    let text = "x,Region,Sales,\nx,,net,share\nx,North,$5,37%\nx,Total,$5,37%\n";
+    let file = place.write("x.csv", text);
+    let read = place.imported(&file, "--range B:D --header-rows 2 --skip-footer 1 --amounts");
+    assert_eq!(read, [json!({"Region": "North", "Sales net": 5, "Sales share": 0.37})]);
 }
 
 /// `--dry-run` shows fields and types, and stores nothing.

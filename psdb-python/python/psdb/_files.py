@@ -32,6 +32,10 @@ class ImportOptions(TypedDict, total=False):
     delimiter: str | None
     quote: str | None
     header_line: int | None
+    header_rows: int | None
+    skip_footer: int
+    range: str | None
+    amounts: bool
     decimal: str | None
     thousands: str | None
     null: Sequence[str] | None
@@ -46,7 +50,7 @@ def import_options(given: ImportOptions) -> dict[str, Any]:
     options: dict[str, Any] = {
         name: False if kind is bool else None for name, kind in known.items()
     }
-    options |= {"on_conflict": "error", "skip": 0, **given}
+    options |= {"on_conflict": "error", "skip": 0, "skip_footer": 0, **given}
     options["types"] = list(given.get("types", {}).items())
     if options["null"] is not None:
         options["null"] = several(options["null"])

@@ -1,5 +1,7 @@
-//! Finds two different values of a column that would be stored as the same number, such as the
-//! versions `1.1` and `1.10`.
+//! Finds two different values of a column that would be stored as the same number.
+//!
+//! `1.1` and `1.10` differ only in a column whose name says that it has versions. Elsewhere they are
+//! measurements or prices, which people write with any number of zeros.
 //!
 //! Two values can collide only in a column with a trailing zero and fractions of several lengths,
 //! or with more digits than a float keeps. Until a column has shown that, its numbers are only
@@ -18,6 +20,8 @@ pub(super) const REMEMBERED_NUMBERS: usize = 1_000_000;
 /// The decimal numbers of one column, each as its value and a hash of its digits.
 #[derive(Debug, Default)]
 pub(super) struct Decimals {
+    /// Whether zeros at the end make a value different.
+    are_versions: bool,
     /// The numbers while none can collide, with repetitions.
     listed: Vec<(u64, u64)>,
     /// The distinct numbers after that.
@@ -32,9 +36,16 @@ pub(super) struct Decimals {
 }
 
 impl Decimals {
+    /// No numbers yet, for the column with this name.
+    pub(super) fn of(name: &str) -> Decimals {
+        Decimals { are_versions: says_version(name), ..Decimals::default() }
+    }
+
     /// Adds a number, and returns whether an earlier one with other digits is equal to it. `budget`
     /// is how many more numbers the file may remember.
     pub(super) fn collides(&mut self, number: &NumberParts<'_>, budget: &mut usize) -> bool {
+        let number = &if self.are_versions { *number } else { number.without_trailing_zeros() };
+
         // An integer is stored as one, and the digits before an exponent are no name or version.
         let fraction = number.fraction;
         if fraction.is_empty() || !number.exponent.is_empty() {
@@ -82,6 +93,17 @@ impl Decimals {
     }
 }
 
+/// Whether a name has the word version, as `app_version` and `osVersion` do, and `conversion` does
+/// not.
+fn says_version(name: &str) -> bool {
+    const OTHER_WORDS: [&str; 4] = ["inversion", "diversion", "aversion", "reversion"];
+    name.to_lowercase().split(|c: char| !c.is_alphabetic()).any(|word| {
+        let is_other =
+            word.contains("conversion") || OTHER_WORDS.iter().any(|other| word.starts_with(other));
+        word == "ver" || (word.contains("version") && !is_other)
+    })
+}
+
 /// The bits of the value of a number, and a hash of its digits.
 fn identity(number: &NumberParts<'_>) -> (u64, u64) {
     let append =
@@ -111,7 +133,7 @@ mod tests {
     #[test]
     fn beyond_the_budget_values_are_compared_with_the_remembered_ones() {
         let marks = Marks::of(&CsvOptions::default());
-        let (mut decimals, mut budget) = (Decimals::default(), 2);
+        let (mut decimals, mut budget) = (Decimals::of("version"), 2);
         let mut add = |text: &str| {
             let number = marks.read(text.as_bytes(), b'.').expect(text);
             (decimals.collides(&number, &mut budget), decimals.is_unsure())

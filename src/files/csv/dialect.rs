@@ -16,7 +16,8 @@ use memchr::{memchr2, memrchr2};
 use super::header::{SAMPLE_ROWS, SampleRow, TableStart, find_start};
 use super::notes::shown;
 use super::options::{CsvOptions, Header, Mark};
-use super::rows::{CsvRow, CsvRowReader, Syntax};
+use super::range::CellRange;
+use super::rows::{CsvCell, CsvRow, CsvRowReader, Syntax};
 use super::values::{Marks, NullWords};
 use crate::codec::RESERVED_FIELDS;
 use crate::files::window::ReadWindow;
@@ -34,6 +35,8 @@ const MAX_SAMPLE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Dialect {
     pub(super) syntax: Syntax,
+    /// The note about a delimiter that may be another one.
+    pub(super) doubt: Option<String>,
     /// `None` if there is no table.
     pub(super) start: Option<TableStart>,
     /// Whether all values have quotes, so that quotes say nothing about types.
@@ -49,6 +52,10 @@ struct Sample {
     text: Vec<u8>,
     /// The number of the first one.
     line: u64,
+    /// Whether the file ends with them.
+    is_whole: bool,
+    /// The cells that count.
+    range: CellRange,
 }
 
 /// The first lines, cut by one delimiter.
@@ -72,21 +79,30 @@ impl Dialect {
     ) -> io::Result<Dialect> {
         let mut sample = Sample::read(rows, is_live)?;
         let told = told_delimiter(&sample.text);
+        let range = options.cells();
         let first_line = match options.header {
             Header::Line(line) => line,
-            _ => 1 + u64::from(told.is_some()),
+            _ => (1 + u64::from(told.is_some())).max(*range.lines.start()),
         };
         if first_line > 1 {
             rows.skip_to(first_line)?;
             sample = Sample::read(rows, is_live)?;
         }
 
+        // All columns show the delimiter, and only those of the range show the header.
+        sample.range.lines = range.lines.clone();
         let given = options.delimiter.and_then(|delimiter| u8::try_from(delimiter).ok());
-        let dialect = match given.or(told) {
+        let mut dialect = match given.or(told) {
             Some(delimiter) => sample.cut(delimiter, options)?.dialect,
             None => sample.best(options)?,
         };
-        rows.syntax = dialect.syntax;
+        if !range.has_all_columns() {
+            sample.range = range.clone();
+            let within = sample.cut(dialect.syntax.delimiter, options)?.dialect;
+            dialect = Dialect { doubt: dialect.doubt, ..within };
+        }
+
+        (rows.syntax, rows.range) = (dialect.syntax, range);
         if let Some(start) = &dialect.start {
             rows.skip_to(start.line)?;
         }
@@ -113,7 +129,8 @@ impl Sample {
             None if window.is_at_end() || bytes.len() == MAX_SAMPLE_BYTES => bytes.len(),
             None => memrchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len()),
         };
-        Ok(Sample { text: bytes[..end].to_vec(), line })
+        let is_whole = window.is_at_end() && end == window.bytes().len();
+        Ok(Sample { text: bytes[..end].to_vec(), line, is_whole, range: CellRange::default() })
     }
 
     fn best(&self, options: &CsvOptions) -> io::Result<Dialect> {
@@ -134,21 +151,17 @@ impl Sample {
         let mut trials = trials.into_iter();
         let Some(Trial { mut dialect, fit, .. }) = trials.next() else {
             let mut dialect = self.cut(usual, options)?.dialect;
-            if let Some(start) = &mut dialect.start {
-                start.notes.splice(..0, self.rare_delimiter(start.line));
-            }
+            dialect.doubt = dialect.start.as_ref().and_then(|it| self.rare_delimiter(it.line));
             return Ok(dialect);
         };
 
         let rival = trials.next().filter(|rival| rival.fit == fit);
         let rival = rival.map(|rival| rival.dialect.syntax.delimiter);
-        if let Some(rival) = rival.or(options.has_tabs.then_some(b'\t'))
-            && let Some(start) = &mut dialect.start
-        {
+        if let Some(rival) = rival.or(options.has_tabs.then_some(b'\t')) {
             let (chosen, rival) = (shown([dialect.syntax.delimiter]), shown([rival]));
             let note =
                 format!("the delimiter is taken to be {chosen}; --delimiter {rival} changes that");
-            start.notes.insert(0, note);
+            dialect.doubt = Some(note);
         }
         Ok(dialect)
     }
@@ -181,10 +194,12 @@ impl Sample {
         let syntax = Syntax { delimiter, quote, is_strict: options.quote != Mark::Detected };
         let mut rows =
             CsvRowReader::new(ReadWindow::new(Box::new(Cursor::new(self.text.clone()))), syntax);
+        let last_line = self.range.lines.end().saturating_sub(self.line - 1);
+        rows.range = CellRange { lines: 1..=last_line, ..self.range.clone() };
 
         let mut sample = Vec::new();
-        // The last line with a value without quotes, and the last with an empty cell without them.
-        let (mut bare_value, mut bare_empty) = (0, 0);
+        // The lines with a value without quotes, and those with an empty cell without them.
+        let (mut bare_values, mut bare_empties) = (Vec::new(), Vec::new());
         let mut is_export = false;
         while sample.len() < SAMPLE_ROWS
             && let Some(row) = rows.next_row()?
@@ -201,24 +216,29 @@ impl Sample {
             };
             let line = self.line + row.line - 1;
             is_export |= sample.is_empty() && is_exported(row, delimiter);
-            for cell in row.cells().filter(|cell| !cell.is_quoted) {
-                if cell.is_missing() {
-                    bare_empty = line;
-                } else if !NullWords::Usual.has(cell.trimmed()) {
-                    bare_value = line;
-                }
-            }
+            let is_bare_value = |cell: CsvCell<'_>| {
+                !cell.is_quoted && !cell.is_missing() && !NullWords::Usual.has(cell.trimmed())
+            };
+            bare_values.extend(row.cells().any(is_bare_value).then_some(line));
+            bare_empties.extend(row.cells().any(CsvCell::is_missing).then_some(line));
             let cells = row
                 .cells()
                 .map(|cell| String::from_utf8_lossy(cell.text.trim_ascii()).into_owned());
             sample.push(SampleRow { line, cells: cells.collect() });
         }
 
+        // A footer is no evidence about the table.
+        if sample.len() < SAMPLE_ROWS && (self.is_whole || rows.line() > last_line) {
+            let footer = usize::try_from(options.skip_footer).unwrap_or(usize::MAX);
+            sample.truncate(sample.len().saturating_sub(footer).max(1));
+        }
+
         let header = match (options.header, sample.first()) {
             (Header::Detected, Some(first)) if is_export => Header::Line(first.line),
             (header, _) => header,
         };
-        let mut start = find_start(&sample, header);
+        let header_rows = options.header_rows.or(is_export.then_some(1));
+        let mut start = find_start(&sample, header, header_rows);
         let (line, width) = start.as_ref().map_or((0, 0), |start| (start.line, start.width));
         let table = || sample.iter().filter(|row| row.line >= line);
         let points = table().map(|row| match row.cells.len() {
@@ -233,10 +253,13 @@ impl Sample {
         let cells = table().flat_map(|row| &row.cells);
         let leftovers = cells.filter(|cell| has_delimiter(cell, marks)).count();
 
-        let is_all_quoted = bare_value < line;
-        let quotes_empty_cells = is_all_quoted && bare_empty < line;
+        let lines = line..=sample.last().map_or(0, |last| last.line);
+        let is_all_quoted = !bare_values.iter().any(|bare| lines.contains(bare));
+        let quotes_empty_cells =
+            is_all_quoted && !bare_empties.iter().any(|bare| lines.contains(bare));
         // Below a single name, a comma is more often part of the values.
         let lacks_first_name = header == Header::Detected
+            && header_rows.is_none_or(|rows| rows == 1)
             && (width > 1 || delimiter != b',')
             && have_one_more(table().skip(1), width);
         if lacks_first_name && let Some(start) = &mut start {
@@ -246,8 +269,14 @@ impl Sample {
                  wrong: add it to the file; --header-line {line} rejects such rows"
             ));
         }
-        let dialect =
-            Dialect { syntax, start, is_all_quoted, quotes_empty_cells, lacks_first_name };
+        let dialect = Dialect {
+            syntax,
+            doubt: None,
+            start,
+            is_all_quoted,
+            quotes_empty_cells,
+            lacks_first_name,
+        };
         Ok(Trial { dialect, fit, leftovers, width })
     }
 }

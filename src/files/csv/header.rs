@@ -1,4 +1,4 @@
-//! Finds the header row among the first rows of a table, and names the columns.
+//! Finds the header row among the first rows of a table.
 //!
 //! It works on the texts of cells, so it serves CSV files and workbooks alike.
 //!
@@ -10,8 +10,7 @@
 //! 2024-03-01,Rent,-500
 //! ```
 //! The first row is the header, unless there is evidence against it. Each such decision has a note.
-
-use std::collections::HashSet;
+//! A second row that looks like a part of the header gets only a note, because it may be a row.
 
 use super::notes::shown;
 use super::options::Header;
@@ -36,7 +35,8 @@ pub(crate) struct SampleRow {
 pub(crate) struct TableStart {
     /// The line of the header, or of the first row if there is no header.
     pub(crate) line: u64,
-    pub(crate) has_header: bool,
+    /// The number of lines of the header; 0 if there is none.
+    pub(crate) header_rows: u64,
     /// The number of columns.
     pub(crate) width: usize,
     /// The guesses, for the user.
@@ -60,56 +60,106 @@ enum Shape {
 /// Finds the start of a table in its first rows. Empty rows may be missing from `rows`.
 ///
 /// Returns `None` if no row has a value, or if the line that `header` names has none.
-pub(crate) fn find_start(rows: &[SampleRow], header: Header) -> Option<TableStart> {
+pub(crate) fn find_start(
+    rows: &[SampleRow],
+    header: Header,
+    header_rows: Option<u64>,
+) -> Option<TableStart> {
     let rows: Vec<&SampleRow> = rows.iter().filter(|row| row.filled() > 0).collect();
-    let first = rows.first()?;
+    rows.first()?;
     let mut notes = Vec::new();
-    let (at, has_header) = match header {
-        Header::Line(line) => (rows.iter().position(|row| row.line == line)?, true),
-        Header::None => (0, false),
-        Header::Detected => {
-            let comments = comments(&rows);
-            let at = comments + titles(&rows[comments..]);
-            if at > 0 {
-                notes.push(format!(
-                    "the table begins in line {}; the text above it, from {} in line {}, is left \
-                     out; --header-line N names the line of the header",
-                    rows[at].line,
-                    shown(first.first_value()),
-                    first.line
-                ));
-            }
-            (at, is_header(rows[at], &rows[at + 1..], &mut notes))
-        }
+    let at = match header {
+        Header::Line(line) => rows.iter().position(|row| row.line == line)?,
+        Header::None => 0,
+        Header::Detected => below_titles(&rows, header_rows, &mut notes),
     };
 
-    let named = if has_header { &rows[at..=at] } else { &rows[at..] };
-    let width = named.iter().map(|row| row.cells.len()).max()?;
-    Some(TableStart { line: rows[at].line, has_header, width, notes })
+    let (line, below) = (rows[at].line, &rows[at + 1..]);
+    let header_rows = match (header, header_rows) {
+        (Header::None, _) => 0,
+        (_, Some(given)) => given,
+        _ if has_second_row(rows[at], below) => {
+            notes.push(format!(
+                "line {} is read as a row, although it looks like a second row of the header; \
+                 --header-rows 2 joins the names of both, and --header-rows 1 confirms the row",
+                line + 1
+            ));
+            1
+        }
+        (Header::Line(_), None) => 1,
+        (Header::Detected, None) => u64::from(is_header(rows[at], below, &mut notes)),
+    };
+
+    let named = rows[at..].iter().filter(|row| header_rows == 0 || row.line < line + header_rows);
+    let width = named.map(|row| row.cells.len()).max()?;
+    Some(TableStart { line, header_rows, width, notes })
 }
 
-/// The names of the columns. A column without a name is named after its position: `column_3`.
-///
-/// # Errors
-///
-/// The reason, if two columns have the same name.
-pub(crate) fn column_names<'a>(
-    cells: impl Iterator<Item = Option<&'a str>>,
-) -> Result<Vec<String>, String> {
-    let named = |(position, cell): (usize, Option<&str>)| {
-        cell.map_or_else(|| format!("column_{}", position + 1), str::to_owned)
-    };
-    let names: Vec<String> = cells.enumerate().map(named).collect();
+/// The position of the first row of the table.
+fn below_titles(rows: &[&SampleRow], header_rows: Option<u64>, notes: &mut Vec<String>) -> usize {
+    let comments = comments(rows);
+    let mut at = comments + titles(&rows[comments..]);
+    let touches_title = |at: usize| at > comments && rows[at - 1].line + 1 == rows[at].line;
 
-    let mut known = HashSet::new();
-    if let Some(name) = names.iter().find(|name| !known.insert(name.as_str())) {
-        return Err(format!(
-            "two columns have the name {}, so the file was not read; rename one of them, or use \
-             --header-line N or --no-header if this line is not the header",
-            shown(name)
+    // The upper rows of a header are narrower than the table, as a title is.
+    let wanted = header_rows.unwrap_or(1) as usize;
+    let mut known = 1 + usize::from(has_second_row(rows[at], &rows[at + 1..]));
+    while known < wanted && touches_title(at) {
+        let ends_with_values = rows.get(at + wanted - 1).is_some_and(|last| !last.has_names());
+        if !ends_with_values && !rows[at - 1].can_span() {
+            break;
+        }
+        (at, known) = (at - 1, known + 1);
+    }
+
+    if at > 0 {
+        let may_span = header_rows.is_none() && touches_title(at) && rows[at - 1].can_span();
+        let joining =
+            if may_span { ", and --header-rows 2 joins a header of two rows" } else { "" };
+        notes.push(format!(
+            "the table begins in line {}; the text above it, from {} in line {}, is left out; \
+             --header-line N names the line of the header{joining}",
+            rows[at].line,
+            shown(rows[0].first_value()),
+            rows[0].line
         ));
     }
-    Ok(names)
+    at
+}
+
+/// Whether the first of `rows` has the lower names of `header`, such as years or units.
+fn has_second_row(header: &SampleRow, rows: &[&SampleRow]) -> bool {
+    let [row, below @ ..] = rows else { return false };
+    let is_next = row.line == header.line + 1 && !below.is_empty();
+    if !is_next || !header.has_names() || !row.has_names() || row.repeats(header) {
+        return false;
+    }
+
+    let mut names_above_values = 0;
+    for (column, cell) in row.cells.iter().enumerate() {
+        match (shape(cell), column_shape(below, column)) {
+            (Shape::Empty, _) | (_, None | Some(Shape::Word)) => {}
+            (Shape::Word, _) => names_above_values += 1,
+            _ if is_lone_year(cell, column, below) => names_above_values += 1,
+            _ => return false,
+        }
+    }
+
+    // One sign alone also occurs in ordinary rows.
+    let is_spanned = |column: &usize| {
+        let above = header.cell(*column);
+        !row.cell(*column).is_empty() && (above.is_empty() || above == header.cell(column - 1))
+    };
+    let spanned = (1..row.cells.len()).filter(is_spanned).count();
+    let first = row.cell(0);
+    let has_tall_name = (first.is_empty() || first == header.cell(0))
+        && below.iter().all(|other| !other.cell(0).is_empty() && other.cell(0) != first);
+    names_above_values + spanned.min(header.filled()) + usize::from(has_tall_name) >= 2
+}
+
+/// Whether a cell is a year, and none of its column is.
+fn is_lone_year(cell: &str, column: usize, below: &[&SampleRow]) -> bool {
+    year(cell).is_some() && !below.iter().any(|other| year(other.cell(column)).is_some())
 }
 
 impl SampleRow {
@@ -136,6 +186,11 @@ impl SampleRow {
             matches!(shape(cell), Shape::Word | Shape::Amount) || year(cell).is_some()
         };
         self.cells.iter().all(|cell| cell.is_empty() || is_name(cell))
+    }
+
+    /// Whether it can be the upper row of a header, and is more than a title or a label.
+    fn can_span(&self) -> bool {
+        self.has_names() && self.span() > 1 && !self.first_value().ends_with(':')
     }
 
     /// Whether it has the cells of `other`. In joined files, a byte order mark precedes a header.
@@ -242,12 +297,9 @@ fn is_header(row: &SampleRow, below: &[&SampleRow], notes: &mut Vec<String>) -> 
         let own = shape(cell);
         column_shape(below, *column).map_or(own != Shape::Amount, |of| of == own)
     };
-    let is_lone_year = |(column, cell): &(usize, &str)| {
-        year(cell).is_some() && !below.iter().any(|other| year(other.cell(*column)).is_some())
-    };
     if stands_out
         || !values.iter().any(is_like_column)
-        || values.iter().all(is_lone_year)
+        || values.iter().all(|(column, cell)| is_lone_year(cell, *column, below))
         || are_positions(row, &values)
     {
         notes.extend(values.iter().copied().find(is_like_column).or(odd_value).map(doubt));

@@ -4,7 +4,9 @@
 //! |---|---|
 //! | [`rows`] | cuts text into rows and cells |
 //! | [`dialect`], [`header`] | find the delimiter and the header |
-//! | [`values`] | reads one cell as a number, a boolean or null |
+//! | [`names`] | names the columns |
+//! | [`range`], [`footer`] | leave out what is around the table |
+//! | [`values`], [`amounts`] | read one cell as a number, a boolean or null |
 //! | [`types`], [`collisions`] | decide the type of each column |
 //! | [`record`] | makes a document from a row |
 //! | [`notes`], [`options`] | tell each guess, and overrule it |
@@ -25,11 +27,15 @@
 //! If a string of the export is itself the text of an array or an object, the name `"_id"` has
 //! quotes. Then such strings, and those that begin with a quote, are written as JSON strings.
 
+pub(super) mod amounts;
 mod collisions;
 mod dialect;
+mod footer;
 pub(super) mod header;
+pub(super) mod names;
 pub(super) mod notes;
 mod options;
+pub(super) mod range;
 mod record;
 mod rows;
 mod types;
@@ -43,7 +49,10 @@ use super::document_reader::{FileRecord, invalid};
 use super::source::Remarks;
 use super::window::ReadWindow;
 use dialect::Dialect;
+use footer::Footer;
+use header::TableStart;
 use notes::{Notes, shown};
+use range::CellRange;
 use rows::{CsvCell, CsvRow, CsvRowError, CsvRowReader, Syntax};
 use types::Survey;
 use values::{Marks, NullWords};
@@ -64,6 +73,9 @@ pub(crate) struct CsvTable {
     syntax: Syntax,
     /// The line of the first row below the header.
     first_line: u64,
+    range: CellRange,
+    /// The number of rows at the end that are left out.
+    footer_rows: u64,
     columns: Vec<Column>,
     rules: Rules,
     /// Whether PSDB wrote the file, and each value says what it is.
@@ -130,26 +142,27 @@ pub(crate) fn survey(
         CsvRowReader::new(window, Syntax { delimiter: b',', quote: None, is_strict: true });
     let dialect = Dialect::detect(&mut rows, options, is_streamed)?;
     let mut table = CsvTable::new(&dialect, options, remarks);
-    let Some(start) = dialect.start else {
+    let Some(start) = &dialect.start else {
         if let Header::Line(line) = options.header {
             return refused(line, format!("--header-line names line {line}, which has no text"));
         }
+        if options.range.is_some() {
+            return refused(
+                *table.range.lines.start(),
+                "--range names no cell with a value".into(),
+            );
+        }
         return Ok(Surveyed::Ready(CsvDocuments::of(rows, table)));
     };
-    for note in start.notes {
+    for note in dialect.doubt.iter().chain(&start.notes) {
         remarks.add(note);
     }
 
-    let names = if start.has_header {
-        match rows.next_row()? {
-            None => Ok(Vec::new()),
-            Some(Err(CsvRowError { line, reason })) => return refused(line, reason),
-            Some(Ok(row)) => table.read_header(row, options, has_mark, remarks),
-        }
-    } else {
-        header::column_names(std::iter::repeat_n(None, start.width))
+    let names = match table.read_names(&mut rows, start, (options, has_mark), remarks)? {
+        Ok(cells) => names::column_names(&cells, remarks),
+        Err(CsvRowError { line, reason }) => return refused(line, reason),
     };
-    match names.and_then(|names| columns(names, options)) {
+    match columns(names, options) {
         Ok(columns) => table.columns = columns,
         Err(reason) => return refused(start.line, reason),
     }
@@ -179,6 +192,8 @@ impl CsvTable {
         CsvTable {
             syntax: dialect.syntax,
             first_line: 1,
+            range: options.cells(),
+            footer_rows: options.skip_footer,
             columns: Vec::new(),
             rules,
             is_exported: false,
@@ -187,14 +202,43 @@ impl CsvTable {
         }
     }
 
-    /// Returns the names of the columns, and finds out whether PSDB wrote the file.
+    /// Reads the header, and returns its name for each column.
+    fn read_names(
+        &mut self,
+        rows: &mut CsvRowReader,
+        start: &TableStart,
+        (options, has_mark): (&CsvOptions, bool),
+        remarks: &Remarks,
+    ) -> io::Result<Result<Vec<Option<String>>, CsvRowError>> {
+        let wrong = |reason| CsvRowError { line: start.line, reason };
+        let mut levels = Vec::new();
+        while (levels.len() as u64) < start.header_rows
+            && let Some(row) = rows.next_row()?
+        {
+            let read = |row| self.read_header(row, options, has_mark, remarks).map_err(wrong);
+            match row.and_then(read) {
+                Ok(cells) => levels.push(cells),
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+
+        let names = match levels.len() {
+            0 => return Ok(Ok(vec![None; start.width])),
+            1 => Ok(levels.remove(0)),
+            _ => names::joined(&levels).map_err(wrong),
+        };
+        self.rules.has_row_names = names.as_ref().is_ok_and(|names| names.first() == Some(&None));
+        Ok(names)
+    }
+
+    /// Returns the names in one row of the header, and finds out whether PSDB wrote the file.
     fn read_header(
         &mut self,
         row: &CsvRow,
         options: &CsvOptions,
         has_mark: bool,
         remarks: &Remarks,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<Option<String>>, String> {
         let is_export = !has_mark && dialect::is_exported(row, self.syntax.delimiter);
         if is_export {
             self.is_exported = !options.changes_values();
@@ -217,10 +261,9 @@ impl CsvTable {
         for cell in row.cells() {
             let text = if self.is_exported { cell.text } else { cell.trimmed() };
             let name = std::str::from_utf8(text).map_err(|_| "a name is not UTF-8")?;
-            names.push((!name.is_empty() || (is_export && cell.is_quoted)).then_some(name));
+            names.push((!name.is_empty() || (is_export && cell.is_quoted)).then(|| name.into()));
         }
-        self.rules.has_row_names = names.first() == Some(&None);
-        header::column_names(names.into_iter())
+        Ok(names)
     }
 
     /// Whether a row has no value.
@@ -233,7 +276,8 @@ impl CsvTable {
     fn detect_types(&mut self, rows: &mut CsvRowReader, remarks: &Remarks) -> io::Result<()> {
         let mut survey = Survey::new(&self.columns);
         let mut total = None;
-        while let Some(row) = rows.next_row()? {
+        let mut footer = Footer::of(self.footer_rows);
+        while let Some(row) = footer.next_row(rows, |row| self.is_blank(row))? {
             let Ok(row) = row else { continue };
             let Some(first) = row.cells().find(|cell| !cell.is_missing()) else { continue };
             // A row with too many values is refused, and its values are in the wrong columns.
@@ -257,8 +301,8 @@ pub(super) fn total_note(label: &[u8], line: u64) -> Option<String> {
     let label = label.strip_suffix(b":").unwrap_or(label);
     TOTALS.iter().any(|total| total.as_bytes().eq_ignore_ascii_case(label)).then(|| {
         format!(
-            "the last row, {} in line {line}, is stored like the others; remove it from the file \
-             if it has their sums",
+            "the last row, {} in line {line}, is stored like the others; if it has their sums, \
+             --skip-footer N leaves out the last N rows",
             shown(label)
         )
     })
@@ -297,6 +341,7 @@ fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, Stri
 /// Reads the documents of a CSV file.
 pub(crate) struct CsvDocuments {
     rows: CsvRowReader,
+    footer: Footer,
     table: CsvTable,
     pub(crate) converter: Converter,
     /// The JSON text of the current document.
@@ -308,18 +353,19 @@ impl CsvDocuments {
     pub(crate) fn new(window: ReadWindow, table: CsvTable) -> io::Result<CsvDocuments> {
         let mut rows = CsvRowReader::new(window, table.syntax);
         rows.skip_to(table.first_line)?;
-        rows.width = table.columns.len();
+        (rows.width, rows.range) = (table.columns.len(), table.range.clone());
         Ok(CsvDocuments::of(rows, table))
     }
 
     fn of(rows: CsvRowReader, table: CsvTable) -> CsvDocuments {
-        CsvDocuments { rows, table, converter: Converter::default(), json: Vec::new() }
+        let footer = Footer::of(table.footer_rows);
+        CsvDocuments { rows, footer, table, converter: Converter::default(), json: Vec::new() }
     }
 
     /// The next document; `None` at the end.
     pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         loop {
-            let row = match self.rows.next_row()? {
+            let row = match self.footer.next_row(&mut self.rows, |row| self.table.is_blank(row))? {
                 None => return Ok(None),
                 Some(Err(CsvRowError { line, reason })) => {
                     return Ok(Some(FileRecord::new(line, Err(invalid(reason)))));

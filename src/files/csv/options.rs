@@ -1,7 +1,11 @@
 //! What the user says about a CSV file. Each option overrules one guess of the reader.
 
 use super::notes::shown;
+use super::range::CellRange;
 use super::types::ColumnType;
+
+/// The most rows of a header.
+const MAX_HEADER_ROWS: u64 = 10;
 
 /// What the user says about a CSV file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +21,15 @@ pub struct CsvOptions {
     pub quote: Mark,
     /// The line that names the columns.
     pub header: Header,
+    /// The number of rows of the header, from 1 to 10. Their names are joined with spaces. By
+    /// default it has one, and a second row that looks like a part of it gets a note.
+    pub header_rows: Option<u64>,
+    /// The number of rows at the end that are left out. Empty rows do not count.
+    pub skip_footer: u64,
+    /// The cells that are read, header included, such as `B3:F20` or `B3:F`.
+    pub range: Option<String>,
+    /// Read `$5` and `5 kg` as 5, `37%` as 0.37, and `(5)` as -5, if a column has one unit.
+    pub amounts: bool,
     /// The decimal mark: a point or a comma.
     pub decimal: Option<char>,
     /// The character between groups of digits.
@@ -85,6 +98,18 @@ impl CsvOptions {
         if self.header == Header::Line(0) {
             return Err("'--header-line' counts from 1; without a header, use '--no-header'".into());
         }
+        if self.header_rows.is_some_and(|rows| !(1..=MAX_HEADER_ROWS).contains(&rows)) {
+            return Err(format!("'--header-rows' is a number from 1 to {MAX_HEADER_ROWS}"));
+        }
+        if self.header_rows.is_some() && self.header == Header::None {
+            return Err("'--header-rows' cannot be combined with '--no-header'".into());
+        }
+        let range = self.range.as_deref().map(CellRange::parse).transpose()?;
+        if let (Some(range), Header::Line(line)) = (range, self.header)
+            && !range.lines.contains(&line)
+        {
+            return Err(format!("'--header-line' names line {line}, which is not in '--range'"));
+        }
 
         if let Some(c) = self.decimal.filter(|c| !matches!(c, '.' | ',')) {
             return Err(format!("'--decimal' is a point or a comma, not {}", show(c)));
@@ -109,6 +134,11 @@ impl CsvOptions {
         Ok(())
     }
 
+    /// The cells that are read, by options that are checked.
+    pub(crate) fn cells(&self) -> CellRange {
+        self.range.as_deref().and_then(|range| CellRange::parse(range).ok()).unwrap_or_default()
+    }
+
     /// Whether the user says how to read values, so that the rules of an export do not apply.
     pub(super) fn changes_values(&self) -> bool {
         !self.types.is_empty()
@@ -116,5 +146,6 @@ impl CsvOptions {
             || self.decimal.is_some()
             || self.thousands != Mark::Detected
             || self.null_words.is_some()
+            || self.amounts
     }
 }

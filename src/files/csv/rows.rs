@@ -17,9 +17,11 @@
 //! The crate `csv` does not say whether a cell had quotes, and that decides about its type.
 
 use std::io;
+use std::ops::Range;
 
 use memchr::{memchr, memchr_iter, memchr2, memmem};
 
+use super::range::CellRange;
 use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::window::ReadWindow;
 
@@ -62,7 +64,7 @@ impl<'a> CsvCell<'a> {
 }
 
 /// The cells of one row.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct CsvRow {
     /// The number of the line where it begins.
     pub(super) line: u64,
@@ -99,6 +101,22 @@ impl CsvRow {
         self.len() > columns && self.cells().skip(columns).any(|cell| !cell.trimmed().is_empty())
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.text.len() + size_of_val(self.ends.as_slice())
+    }
+
+    /// Drops the cells of all other columns.
+    fn keep(&mut self, columns: &Range<usize>) {
+        self.ends.truncate(columns.end);
+        let dropped = self.ends.drain(..columns.start.min(self.ends.len()));
+        let start = dropped.last().map_or(0, |(end, _)| end);
+        self.text.drain(..start);
+        for (end, _) in &mut self.ends {
+            *end -= start;
+        }
+        self.stray_quote = self.stray_quote.and_then(|at| at.checked_sub(columns.start));
+    }
+
     fn push(&mut self, is_quoted: bool) {
         self.ends.push((self.text.len(), is_quoted));
     }
@@ -120,6 +138,8 @@ pub(super) struct CsvRowReader {
     line: u64,
     /// The number of columns; 0 while it is not known.
     pub(super) width: usize,
+    /// Rows have only its columns, and end with its last line.
+    pub(super) range: CellRange,
     row: CsvRow,
 }
 
@@ -136,7 +156,8 @@ enum Parsed {
 
 impl CsvRowReader {
     pub(super) fn new(window: ReadWindow, syntax: Syntax) -> CsvRowReader {
-        CsvRowReader { window, syntax, line: 1, width: 0, row: CsvRow::default() }
+        let (range, row) = Default::default();
+        CsvRowReader { window, syntax, line: 1, width: 0, range, row }
     }
 
     /// The bytes that are not cut into rows yet.
@@ -181,6 +202,12 @@ impl CsvRowReader {
 
     /// The next row, also an empty one; `None` at the end.
     pub(super) fn next_row(&mut self) -> io::Result<Option<Result<&CsvRow, CsvRowError>>> {
+        if self.line > *self.range.lines.end() {
+            return Ok(None);
+        }
+        // The width of a range says nothing about that of the lines.
+        let is_whole = self.range.has_all_columns();
+        let width = if is_whole { self.width } else { 0 };
         loop {
             // A Ctrl-Z counts as soon as a byte follows it.
             let bytes = self.window.bytes();
@@ -189,7 +216,7 @@ impl CsvRowReader {
                 return Ok(None);
             }
             let is_all = self.window.is_at_end() || bytes.len() > MAX_LINE_BYTES;
-            let parsed = parse(bytes, is_all, self.syntax, self.width, &mut self.row);
+            let parsed = parse(bytes, is_all, self.syntax, width, &mut self.row);
             if self.row.len() > MAX_VALUES {
                 let reason = format!("a row has over {MAX_VALUES} values; see --delimiter");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
@@ -199,6 +226,9 @@ impl CsvRowReader {
                     self.row.line = self.line;
                     self.line += lines;
                     self.window.consume(bytes);
+                    if !is_whole {
+                        self.row.keep(&self.range.columns);
+                    }
                     return Ok(Some(Ok(&self.row)));
                 }
                 Parsed::Incomplete => self.read_more()?,

@@ -16,6 +16,7 @@
 //! A value such as `2,3` is as often a list, so it does not make 12345 of `12.345` in another
 //! column. Between commas, a column with decimal commas stays text, and `1,234` stays text with it.
 
+use super::amounts::Units;
 use super::collisions::{Decimals, REMEMBERED_NUMBERS};
 use super::notes::{NoteTopic, Notes, escaped, shown};
 use super::rows::{CsvCell, CsvRow};
@@ -82,6 +83,7 @@ struct Evidence {
     /// The first ambiguous value with a point, and the first with a comma.
     ambiguous: [Option<Example>; 2],
     decimals: Decimals,
+    units: Units,
 }
 
 /// A value for a note.
@@ -98,6 +100,7 @@ enum Odd {
     Word,
     Infinity,
     Amount,
+    OtherUnit,
     Unusual,
     Code,
     Quoted,
@@ -111,6 +114,7 @@ impl Survey {
     pub(super) fn new(columns: &[Column]) -> Survey {
         let evidence = |column: &Column| Evidence {
             is_settled: !matches!(column.kind, None | Some(ColumnType::Number)),
+            decimals: Decimals::of(&column.name),
             ..Evidence::default()
         };
         let columns = columns.iter().map(evidence).collect();
@@ -173,7 +177,7 @@ impl Survey {
                 notes.add(NoteTopic::Ambiguous, || {
                     format!(
                         "column {0} is read as numbers, but has too many to compare them all, so \
-                         values such as 1.1 and 1.10 may become equal; --text {0} keeps them",
+                         values that differ may become equal; --text {0} keeps them",
                         shown(&column.name)
                     )
                 });
@@ -218,6 +222,8 @@ impl Evidence {
                     Some(Odd::Unusual)
                 } else if is_quoted {
                     Some(Odd::Quoted)
+                } else if rules.marks.reads_amounts && !self.units.accept(&number) {
+                    Some(Odd::OtherUnit)
                 } else {
                     let collides = self.odd.is_none() && self.decimals.collides(&number, budget);
                     collides.then_some(Odd::Collision)
@@ -303,10 +309,8 @@ impl Evidence {
             Odd::Word => as_text("is not a number"),
             Odd::Infinity => as_text("is infinite, and a document has only finite numbers"),
             Odd::NotGivenMark => as_text("has other marks than --decimal or --thousands allows"),
-            Odd::Amount => format!(
-                "has a unit or a sign that is not read; remove it for numbers, or confirm with \
-                 --text '{name}'"
-            ),
+            Odd::Amount => as_text("has a unit or a sign; --amounts reads it as a number"),
+            Odd::OtherUnit => as_number("has another unit than an earlier value"),
             Odd::Unusual => as_number("is an unusual way to write a number"),
             Odd::Code => as_number("would change as a number"),
             Odd::Quoted => as_number("is in quotes"),

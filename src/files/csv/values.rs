@@ -6,6 +6,7 @@
 //! The decimal mark is a point or a comma, and the other of the two can separate thousands. So
 //! `12.345` and `1,234` have two readings, and the caller says which mark it prefers.
 
+use super::amounts::Amount;
 use super::options::{CsvOptions, Mark};
 
 /// The number of decimal digits that a 64-bit float always keeps.
@@ -89,11 +90,14 @@ pub(crate) fn asked_boolean(text: &[u8]) -> Option<bool> {
 pub(crate) struct Marks {
     pub(super) decimal: Option<u8>,
     thousands: Mark,
+    /// Whether `$5` and `37%` are numbers.
+    pub(crate) reads_amounts: bool,
 }
 
 impl Marks {
     /// The user says nothing.
-    pub(super) const DETECTED: Marks = Marks { decimal: None, thousands: Mark::Detected };
+    pub(super) const DETECTED: Marks =
+        Marks { decimal: None, thousands: Mark::Detected, reads_amounts: false };
 
     pub(crate) fn of(options: &CsvOptions) -> Marks {
         let decimal = match (options.decimal, options.thousands) {
@@ -101,11 +105,28 @@ impl Marks {
             (Some(_), _) | (None, Mark::Char(',')) => Some(b'.'),
             (None, _) => None,
         };
-        Marks { decimal, thousands: options.thousands }
+        Marks { decimal, thousands: options.thousands, reads_amounts: options.amounts }
     }
 
     /// Reads a number. `preferred` is the decimal mark if both are possible.
     pub(crate) fn read(self, text: &[u8], preferred: u8) -> Option<NumberParts<'_>> {
+        match self.read_plain(text, preferred) {
+            None if self.reads_amounts => self.read_amount(text, preferred),
+            plain => plain,
+        }
+    }
+
+    /// Reads a number that may have a unit, or the sign of bookkeepers.
+    fn read_amount(self, text: &[u8], preferred: u8) -> Option<NumberParts<'_>> {
+        let Amount { digits, unit, is_negative } = Amount::of(text)?;
+        let number = self.read_plain(digits.as_bytes(), preferred)?;
+        let amount = NumberParts { is_negative, unit: unit.as_bytes(), ..number };
+        // A percentage is written with an exponent, so it cannot have one of its own.
+        (unit != "%" || number.exponent.is_empty()).then_some(amount)
+    }
+
+    /// Reads a number with nothing around it.
+    pub(crate) fn read_plain(self, text: &[u8], preferred: u8) -> Option<NumberParts<'_>> {
         if let Some(decimal) = self.decimal {
             return parse(text, decimal, self.thousands);
         }
@@ -142,18 +163,14 @@ impl Marks {
     /// Whether a text that these marks do not read is a number with other marks.
     pub(super) fn has_others(self, text: &[u8]) -> bool {
         let thousands = if self.thousands == Mark::None { Mark::None } else { Mark::Detected };
-        let others = Marks { decimal: None, thousands };
+        let others = Marks { decimal: None, thousands, ..self };
         (self.decimal.is_some() || self.thousands != thousands)
             && others.read(text, b'.').is_some_and(|number| number.spelling != Spelling::Code)
     }
 
     /// Whether a text is a number with something around it: `$5`, `5%`, `5 kg`, `(5)` or `5-`.
     pub(crate) fn is_amount(self, text: &[u8]) -> bool {
-        let Ok(text) = std::str::from_utf8(text) else { return false };
-        let is_unit = |unit: &str| unit.len() <= 3 && unit.bytes().all(|b| b.is_ascii_alphabetic());
-        let text = text.split_once(' ').filter(|(_, unit)| is_unit(unit)).map_or(text, |it| it.0);
-        let bare = text.trim_matches(|c: char| c.is_whitespace() || "$€£¥₹%()-".contains(c));
-        self.read(bare.as_bytes(), b'.').is_some_and(|number| number.spelling != Spelling::Code)
+        self.read_amount(text, b'.').is_some_and(|number| number.spelling != Spelling::Code)
     }
 }
 
@@ -181,7 +198,9 @@ pub(crate) struct NumberParts<'a> {
     /// With its `e`.
     pub(super) exponent: &'a [u8],
     /// The decimal mark that this reading depends on; `None` without a point or a comma.
-    pub(super) decimal: Option<u8>,
+    pub(crate) decimal: Option<u8>,
+    /// Such as `$` or `%`; empty if it has none.
+    pub(super) unit: &'a [u8],
     pub(crate) spelling: Spelling,
 }
 
@@ -202,13 +221,23 @@ impl NumberParts<'_> {
             json.push(b'.');
             json.extend_from_slice(if self.fraction.is_empty() { b"0" } else { self.fraction });
         }
-        json.extend_from_slice(self.exponent);
+        json.extend_from_slice(if self.unit == b"%" { b"e-2" } else { self.exponent });
     }
 
     pub(crate) fn to_json(self) -> String {
         let mut json = Vec::new();
         self.write(&mut json);
         String::from_utf8_lossy(&json).into_owned()
+    }
+
+    /// The same number with the shortest fraction.
+    pub(super) fn without_trailing_zeros(mut self) -> Self {
+        while let [rest @ .., b'0'] = self.fraction
+            && !rest.is_empty()
+        {
+            self.fraction = rest;
+        }
+        self
     }
 
     pub(super) fn is_integer(&self) -> bool {
@@ -272,6 +301,7 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<NumberParts<'_>> {
         fraction: &[],
         exponent: &[],
         decimal: None,
+        unit: &[],
         spelling: Spelling::Plain,
     };
     // Most numbers are short, and have nothing but digits and a decimal mark.

@@ -28,6 +28,10 @@ impl ImportOptions {
                 once(&mut csv.header, Header::Line(number(name, &value()?)?), HEADER)?;
             }
             "--no-header" => once(&mut csv.header, Header::None, HEADER)?,
+            "--header-rows" => once(&mut csv.header_rows, Some(number(name, &value()?)?), name)?,
+            "--skip-footer" => once(&mut csv.skip_footer, number(name, &value()?)?, name)?,
+            "--range" => once(&mut csv.range, Some(value()?), name)?,
+            "--amounts" => csv.amounts = true,
             "--decimal" => once(&mut csv.decimal, Some(character(name, &value()?)?), name)?,
             "--thousands" => once(&mut csv.thousands, mark(name, &value()?)?, name)?,
             "--null" => {

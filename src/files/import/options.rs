@@ -14,7 +14,7 @@ pub struct ImportOptions {
     pub format: Option<FileFormat>,
     /// The name of the encoding, such as `windows-1250`. By default it is detected.
     pub encoding: Option<String>,
-    /// How to read CSV. The header, the types and the null words also apply to a workbook.
+    /// How to read CSV. All but the delimiter and the quote also apply to a workbook.
     pub csv: CsvOptions,
     /// Import the features of a GeoJSON file.
     pub features: bool,
@@ -89,6 +89,10 @@ impl ImportOptions {
             delimiter,
             quote,
             header,
+            header_rows,
+            skip_footer,
+            range,
+            amounts,
             decimal,
             thousands,
             null_words,
@@ -111,6 +115,9 @@ impl ImportOptions {
             ("--delimiter", delimiter.map(|c| if c == '\t' { "tab".into() } else { c.into() })),
             ("--quote", mark(quote)),
             ("--header-line", header_line.map(u64::to_string)),
+            ("--header-rows", header_rows.map(|rows| rows.to_string())),
+            ("--skip-footer", (*skip_footer > 0).then(|| skip_footer.to_string())),
+            ("--range", range.clone()),
             ("--decimal", decimal.map(String::from)),
             ("--thousands", mark(thousands)),
             ("--null", null_words.as_ref().map(|words| words.join(","))),
@@ -118,6 +125,7 @@ impl ImportOptions {
 
         let flags = [
             ("--no-header", &(*header == Header::None)),
+            ("--amounts", amounts),
             ("--features", features),
             ("--keep-extended-json", keep_extended_json),
             ("--nan-as-text", nan_as_text),

@@ -168,7 +168,7 @@ async fn the_next_import_begins_behind_the_last_stored_document() {
 async fn the_refusal_of_a_whole_file_is_not_skipped() {
     let options =
         ImportOptions { skip: 1, format: Some(FileFormat::Csv), ..ImportOptions::default() };
-    let summary = of("a,a\n1,2\n3,4\n").options(options).dry_run().await.expect("it ends");
+    let summary = of("a,\"b\n1,2\n3,4\n").options(options).dry_run().await.expect("it ends");
     assert_eq!(summary.failed, 1);
 }
 

@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::rc::Rc;
 
 use quick_xml::events::Event;
 use zip::ZipArchive;
@@ -23,11 +24,11 @@ const MAX_OPEN_BYTES: usize = 1 << 20;
 const MAX_RATIO: u64 = 200;
 const SMALL_BYTES: u64 = 256 << 20;
 
-/// Checks a workbook, for which calamine may keep `max_held` bytes. Returns how many it will keep.
-pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<u64> {
+/// Reads the list of parts. It is that of a workbook, and the sizes that it states are plausible.
+pub(super) fn open<F: Read + Seek>(mut file: F) -> io::Result<ZipArchive<Limited<F>>> {
     let size = file.seek(SeekFrom::End(0))?;
-    let left = Cell::new(MAX_LIST_BYTES);
-    let mut zip = ZipArchive::new(Limited { file, left: &left }).map_err(|error| {
+    let left = Rc::new(Cell::new(MAX_LIST_BYTES));
+    let zip = ZipArchive::new(Limited { file, left: left.clone() }).map_err(|error| {
         refusal(format!("it is a workbook or a zip archive that is cut off or damaged ({error})"))
     })?;
     left.set(u64::MAX);
@@ -48,14 +49,22 @@ pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<u64
     }
 
     let mut room = SMALL_BYTES.max(size.saturating_mul(MAX_RATIO));
+    for index in 0..zip.len() {
+        let stated = zip.by_index_data(index).map_err(damaged)?.size();
+        room = room.checked_sub(stated).ok_or_else(|| {
+            too_much(&format!("it unpacks to more than {MAX_RATIO} times its size"))
+        })?;
+    }
+    Ok(zip)
+}
+
+/// Checks a workbook, for which calamine may keep `max_held` bytes. Returns how many it will keep.
+pub(super) fn check(file: impl Read + Seek, max_held: u64) -> io::Result<u64> {
+    let mut zip = open(file)?;
     let mut held = Held { max: max_held, ..Held::default() };
     for index in 0..zip.len() {
         let part = zip.by_index(index).map_err(damaged)?;
         let stated = part.size();
-        room = room.checked_sub(stated).ok_or_else(|| {
-            too_much(&format!("it unpacks to more than {MAX_RATIO} times its size"))
-        })?;
-
         let mut part = part.take(stated + 1);
         held.add(&mut part)?;
         io::copy(&mut part, &mut io::sink()).map_err(damaged)?;
@@ -166,12 +175,12 @@ pub(super) fn too_much(reason: &str) -> io::Error {
 }
 
 /// A file with a limit on the bytes that are read from it.
-struct Limited<'a, F> {
+pub(super) struct Limited<F> {
     file: F,
-    left: &'a Cell<u64>,
+    left: Rc<Cell<u64>>,
 }
 
-impl<F: Read> Read for Limited<'_, F> {
+impl<F: Read> Read for Limited<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read(buffer)?;
         let left = self.left.get().checked_sub(read as u64);
@@ -180,7 +189,7 @@ impl<F: Read> Read for Limited<'_, F> {
     }
 }
 
-impl<F: Seek> Seek for Limited<'_, F> {
+impl<F: Seek> Seek for Limited<F> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.file.seek(position)
     }

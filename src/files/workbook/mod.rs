@@ -1,23 +1,26 @@
 //! Reads a sheet of an Excel workbook (`.xlsx`, `.xlsm`). Each row below its header is a document.
 //!
 //! ```text
-//! file ─► check ─► sheet ─► table: header, then columns, then documents
-//!                    └─ formats, dates
+//! file ─► repair ─► check ─► sheet ─► table: header, then columns, then documents
+//!                              │        └─ amounts
+//!                              └─ formats, dates
 //! ```
 //! A workbook is a zip archive, whose list of parts is at its end. So a pipe is copied first.
 //!
 //! calamine's reader of cells borrows its workbook. A thread owns both, and sends the documents in
 //! small groups. It ends when nothing receives them.
 
+mod amounts;
 mod check;
 mod dates;
 mod formats;
+mod repair;
 mod sheet;
 mod table;
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek};
+use std::io::{self, Read, Seek};
 use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
@@ -25,15 +28,13 @@ use super::FileError;
 use super::csv::CsvOptions;
 use super::document::Converter;
 use super::document_reader::FileRecord;
-use super::room::{ImportRoom, WORKBOOK_BYTES};
+use super::room::{ImportRoom, MAX_COPY_BYTES, WORKBOOK_BYTES};
 use super::source::Remarks;
 use sheet::Sheet;
 use table::SheetTable;
 
 /// How a zip archive begins.
 pub(super) const MAGIC: &[u8; 4] = b"PK\x03\x04";
-/// The largest workbook that is copied from a pipe.
-const MAX_COPY_BYTES: u64 = 1 << 30;
 /// A group of documents ends with this many bytes.
 const GROUP_BYTES: usize = 256 << 10;
 
@@ -62,34 +63,26 @@ impl SheetReader {
     pub(crate) fn start(self, bytes: Box<dyn Read + Send>, file: Option<File>) -> SheetDocuments {
         let (sender, groups) = sync_channel(1);
         std::thread::spawn(move || {
-            let end = self.read_source(bytes, file, &sender).map(|()| Vec::new());
+            let end = self.read(bytes, file, &sender).map(|()| Vec::new());
             // Sending fails only if the import has ended.
             let _ = sender.send(end);
         });
         SheetDocuments { groups: Some(groups), current: Vec::new().into_iter() }
     }
 
-    fn read_source(
-        self,
+    fn read(
+        mut self,
         bytes: Box<dyn Read + Send>,
         file: Option<File>,
         sender: &SyncSender<Group>,
     ) -> io::Result<()> {
-        if let Some(mut file) = file
-            && is_zip(&mut file)?
-        {
-            return self.read(BufReader::new(file), sender);
-        }
-
-        let mut copy = self.room.copy();
-        if io::copy(&mut bytes.take(MAX_COPY_BYTES + 1), &mut copy)? > MAX_COPY_BYTES {
-            let limit = MAX_COPY_BYTES >> 20;
-            return Err(refusal(format!("it has more than {limit} MiB; save it as a file first")));
-        }
-        self.read(BufReader::new(copy), sender)
-    }
-
-    fn read(mut self, mut file: impl Read + Seek, sender: &SyncSender<Group>) -> io::Result<()> {
+        let file = self.room.seekable(bytes, file, *MAGIC)?.ok_or_else(|| {
+            refusal(format!(
+                "it has more than {} MiB; save it as a file first",
+                MAX_COPY_BYTES >> 20
+            ))
+        })?;
+        let mut file = repair::repaired(file, &self.room)?;
         let _held = self.room.for_workbook(check::check(&mut file, WORKBOOK_BYTES)?)?;
         file.rewind()?;
         let mut sheet = Sheet::open(file, self.sheet.as_deref(), &self.remarks)?;
@@ -114,7 +107,7 @@ impl SheetReader {
         if !group.is_empty() {
             let _ = sender.send(Ok(group));
         }
-        end.map(|_| ())
+        end
     }
 }
 
@@ -130,16 +123,6 @@ impl SheetDocuments {
         }
         Ok(self.current.next())
     }
-}
-
-/// Whether the file itself is the zip archive, and not a compressed one. Its position stays.
-fn is_zip(file: &mut File) -> io::Result<bool> {
-    let position = file.stream_position()?;
-    let mut start = [0; 4];
-    file.rewind()?;
-    file.read_exact(&mut start)?;
-    file.seek(io::SeekFrom::Start(position))?;
-    Ok(start == *MAGIC)
 }
 
 fn refusal(reason: impl Into<String>) -> io::Error {

@@ -13,6 +13,7 @@ use super::check::too_much;
 use super::formats::CellFormatKind;
 use super::{damaged, dates, refusal};
 use crate::files::csv::notes::escaped;
+use crate::files::csv::range::CellRange;
 use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::source::Remarks;
 
@@ -98,6 +99,10 @@ pub(super) struct Sheet<F> {
     clocks: HashMap<u32, bool>,
     /// The cells whose format is [`CellFormatKind::Amount`].
     amounts: CellSet,
+    /// The cells that are read.
+    range: CellRange,
+    /// The number of rows in the range above its footer.
+    max_rows: u64,
 }
 
 impl<F: Read + Seek> Sheet<F> {
@@ -105,8 +110,9 @@ impl<F: Read + Seek> Sheet<F> {
     pub(super) fn open(file: F, wanted: Option<&str>, remarks: &Remarks) -> io::Result<Sheet<F>> {
         let workbook = Xlsx::new(file).map_err(damaged)?;
         let all = workbook.sheets_metadata().to_vec();
-        let (merged, clocks, amounts) = (HashMap::new(), HashMap::new(), CellSet::default());
-        let mut sheet = Sheet { workbook, name: String::new(), merged, clocks, amounts };
+        let (name, merged, clocks, amounts, range) = Default::default();
+        let mut sheet =
+            Sheet { workbook, name, merged, clocks, amounts, range, max_rows: u64::MAX };
         match wanted {
             Some(wanted) => sheet.name = named(&all, wanted)?,
             None => sheet.choose(&all, remarks)?,
@@ -152,7 +158,7 @@ impl<F: Read + Seek> Sheet<F> {
     fn choose(&mut self, all: &[calamine::Sheet], remarks: &Remarks) -> io::Result<()> {
         for sheet in all.iter().filter(|sheet| kind(sheet).is_empty()) {
             self.name.clone_from(&sheet.name);
-            if self.rows(|_| ControlFlow::Break(()))?.is_continue() {
+            if self.all_rows(&mut |_| ControlFlow::Break(()))?.is_continue() {
                 continue;
             }
             if all.len() > 1 {
@@ -166,10 +172,46 @@ impl<F: Read + Seek> Sheet<F> {
         Err(refusal(format!("no visible sheet has values; --sheet names one of {all}")))
     }
 
-    /// Calls `each` with the rows that are not empty, until it breaks.
+    /// Leaves out the cells around `range`, and its last `footer_rows` rows that are not empty.
+    pub(super) fn restrict(&mut self, range: CellRange, footer_rows: u64) -> io::Result<()> {
+        self.range = range;
+        if footer_rows > 0 {
+            let mut rows = 0_u64;
+            self.rows(|_| {
+                rows += 1;
+                ControlFlow::Continue(())
+            })?;
+            self.max_rows = rows.saturating_sub(footer_rows).max(1);
+        }
+        Ok(())
+    }
+
+    /// Calls `each` with the rows that are not empty or left out, until it breaks.
     pub(super) fn rows(
         &mut self,
         mut each: impl FnMut(SheetRow) -> ControlFlow<()>,
+    ) -> io::Result<()> {
+        let (CellRange { lines, columns }, mut left) = (self.range.clone(), self.max_rows);
+        let ended = self.all_rows(&mut |mut row| {
+            if left == 0 {
+                return ControlFlow::Break(());
+            }
+            let is_too_large = row.cells.is_empty();
+            row.cells.retain(|column, _| columns.contains(column));
+            row.merged = row.merged.filter(|column| columns.contains(column));
+            if !lines.contains(&row.line) || (row.cells.is_empty() && !is_too_large) {
+                return ControlFlow::Continue(());
+            }
+            left -= 1;
+            each(row)
+        });
+        ended.map(drop)
+    }
+
+    /// Calls `each` with the rows that are not empty, until it breaks.
+    fn all_rows(
+        &mut self,
+        each: &mut dyn FnMut(SheetRow) -> ControlFlow<()>,
     ) -> io::Result<ControlFlow<()>> {
         let is_1904 = self.workbook.has_1904_epoch();
         let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(damaged)?;

@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
 use std::ops::ControlFlow;
 
+use super::amounts::TextAmounts;
 use super::sheet::{Sheet, SheetCell, SheetRow};
 use super::{dates, refusal};
 use crate::codec::EncodedDocument;
-use crate::files::csv::header::{SAMPLE_ROWS, SampleRow, column_names, find_start};
+use crate::files::csv::header::{SAMPLE_ROWS, SampleRow, find_start};
+use crate::files::csv::names::{column_names, joined};
 use crate::files::csv::notes::{NoteTopic, Notes, escaped, shown};
 use crate::files::csv::values::{Marks, NullWords, Spelling, asked_boolean};
 use crate::files::csv::{ColumnType, CsvOptions, Header, given_types, total_note};
@@ -50,6 +52,8 @@ struct Column {
     /// The texts that look like numbers, and whether one would change as a number, as `02134`.
     numerals: Tally,
     has_codes: bool,
+    /// The texts, if the user wants amounts as numbers.
+    amounts: TextAmounts,
     /// The texts that look like dates in a form other than ISO 8601.
     dates: Tally,
     /// Whether one of its dates has a time of day. Then all are written with one.
@@ -71,40 +75,52 @@ impl SheetTable {
         options: &CsvOptions,
         remarks: &Remarks,
     ) -> io::Result<Option<SheetTable>> {
-        let Some(start) = find_start(&sample(sheet, options.header)?, options.header) else {
-            let Header::Line(line) = options.header else { return Ok(None) };
-            return Err(refusal(format!("--header-line names row {line}, which is empty")));
+        sheet.restrict(options.cells(), options.skip_footer)?;
+        let sample = sample(sheet, options.header)?;
+        let Some(start) = find_start(&sample, options.header, options.header_rows) else {
+            return match (options.header, &options.range) {
+                (Header::Line(line), _) => {
+                    Err(refusal(format!("--header-line names row {line}, which is empty")))
+                }
+                (_, Some(_)) => Err(refusal("--range names no cell with a value")),
+                _ => Ok(None),
+            };
         };
         for note in start.notes {
             remarks.add(note);
         }
 
         let mut table = SheetTable {
-            first_line: start.line + u64::from(start.has_header),
+            first_line: start.line + start.header_rows,
             columns: Vec::new(),
             null_words: NullWords::of(options),
             marks: Marks::of(options),
             notes: Notes::new(remarks),
         };
-        let mut header = BTreeMap::new();
+        let first_column = options.cells().columns.start;
+        let mut header = vec![Vec::new(); start.header_rows as usize];
         let mut total = None;
-        let _ = sheet.rows(|row| {
+        sheet.rows(|row| {
             if row.line >= table.first_line {
                 table.add(&row);
                 let label = row.cells.values().next().map(|cell| text(cell, false));
                 total = label.and_then(|label| total_note(label.as_bytes(), row.line));
-            } else if row.line == start.line {
-                header = row.cells.iter().map(|(at, cell)| (*at, text(cell, false))).collect();
+            } else if let Some(level) = row.line.checked_sub(start.line) {
+                let width = row.cells.keys().last().map_or(0, |last| last + 1);
+                let name = |at| Some(text(row.cells.get(&at)?, false)).filter(|it| !it.is_empty());
+                header[level as usize] = (first_column..width).map(name).collect();
             }
             ControlFlow::Continue(())
         })?;
 
-        let width = table.columns.len().max(header.keys().last().map_or(0, |last| last + 1));
+        let mut cells = joined(&header).map_err(refusal)?;
+        let width = table.columns.len().max(first_column + cells.len());
         table.columns.resize_with(width, Column::default);
-        let name = |at| header.get(&at).map(String::as_str).filter(|name| !name.is_empty());
-        let names = column_names((0..width).map(name)).map_err(refusal)?;
+        cells.resize(width - first_column, None);
+        let names = column_names(&cells, remarks);
         let kinds = given_types(&names, options).map_err(refusal)?;
-        for (column, (name, kind)) in table.columns.iter_mut().zip(names.into_iter().zip(kinds)) {
+        let columns = table.columns.iter_mut().skip(first_column);
+        for (column, (name, kind)) in columns.zip(names.into_iter().zip(kinds)) {
             (column.name, column.kind) = (name, kind);
             if let (None, Some(note)) =
                 (kind, column.note(table.marks).or_else(|| column.note_on_sorts()))
@@ -130,6 +146,9 @@ impl SheetTable {
                 _ if is_null_word(&self.null_words, cell) => {}
                 SheetCell::Text(text) => {
                     column.texts.add(row, at);
+                    if self.marks.reads_amounts {
+                        column.amounts.add(text.as_bytes(), self.marks);
+                    }
                     let read = self.marks.read(text.as_bytes(), b'.');
                     column.has_codes |= read.is_some_and(|read| read.spelling == Spelling::Code);
                     let is_plain = read.is_some_and(|read| read.spelling == Spelling::Plain);
@@ -193,9 +212,10 @@ impl SheetTable {
         let text = || text(cell, column.has_times);
         let about =
             || format!("column {}: {} in {}", shown(&column.name), shown(text()), row.place(at));
+        let decimal = column.amounts.decimal();
         let is_text = match column.kind {
             Some(kind) => kind == ColumnType::Text,
-            None => column.texts.count >= column.others.count,
+            None => column.texts.count >= column.others.count && decimal.is_none(),
         };
 
         if is_null_word(&self.null_words, cell) {
@@ -211,7 +231,9 @@ impl SheetTable {
             }
         }
 
-        let (value, expected) = match (cell, column.kind) {
+        let is_amount = decimal.is_some() && matches!(cell, SheetCell::Text(_));
+        let kind = column.kind.or(is_amount.then_some(ColumnType::Number));
+        let (value, expected) = match (cell, kind) {
             (SheetCell::NoValue, _) => {
                 self.notes.add(NoteTopic::NoValue, || {
                     format!(
@@ -242,8 +264,10 @@ impl SheetTable {
             (_, None | Some(ColumnType::Text)) => return Ok(Some(Value::String(text()))),
             (_, Some(ColumnType::Number)) => {
                 let text = text();
-                let read = self.marks.read(text.as_bytes(), b'.');
-                if read.is_some_and(|read| self.marks.ambiguous(&read).is_some()) {
+                let read = self.marks.read(text.as_bytes(), decimal.unwrap_or(b'.'));
+                if decimal.is_none()
+                    && read.is_some_and(|read| self.marks.ambiguous(&read).is_some())
+                {
                     return Err(invalid(format!("{} is ambiguous; add --decimal", about())));
                 }
                 (read.and_then(|read| Value::from_json(&read.to_json()).ok()), "a number")
@@ -272,6 +296,9 @@ impl Tally {
 impl Column {
     /// The note about a column with text beside other values, or with numbers or dates as text.
     fn note(&self, marks: Marks) -> Option<String> {
+        if self.amounts.decimal().is_some() {
+            return None;
+        }
         let name = escaped(&self.name);
         let Column { texts, others, numerals, .. } = self;
         let are_most = |tally: &Tally| 2 * tally.count > texts.count;
@@ -293,10 +320,12 @@ impl Column {
         let Tally { text, place, .. } = odd;
         let advice = if is_text {
             format!("--text '{name}' reads all as text")
+        } else if self.amounts.lack_decimal() {
+            "--decimal . or , says how to read them".to_owned()
         } else if marks.read(text.as_bytes(), b'.').is_some() {
             format!("--types '{name}=number' reads numbers")
         } else if marks.is_amount(text.as_bytes()) {
-            format!("remove its unit for a number, or confirm with --text '{name}'")
+            format!("--amounts reads it as a number, and --text '{name}' confirms that it is text")
         } else {
             format!("--null '{text}' reads it as null")
         };
@@ -320,7 +349,7 @@ impl Column {
 fn sample(sheet: &mut Sheet<impl Read + Seek>, header: Header) -> io::Result<Vec<SampleRow>> {
     let first = if let Header::Line(line) = header { line } else { 1 };
     let mut rows: Vec<(u64, BTreeMap<usize, String>)> = Vec::new();
-    let _ = sheet.rows(|row| {
+    sheet.rows(|row| {
         if row.line >= first {
             let start = |cell| text(cell, false).chars().take(SAMPLE_CHARS).collect();
             let cells = row.cells.iter().take(SAMPLE_COLUMNS).map(|(at, cell)| (*at, start(cell)));

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::io::{Cursor, Write as _};
 
 use zip::write::SimpleFileOptions;
-use zip::{CompressionMethod, ZipWriter};
+use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
 use super::{SheetReader, check};
 use crate::files::ImportRoom;
@@ -25,12 +25,12 @@ const STYLES: &str = r#"<styleSheet><numFmts><numFmt numFmtId="164" formatCode="
     </cellXfs></styleSheet>"#;
 
 /// A zip archive that is not compressed, so that a test can change its text.
-fn zip(parts: &[(String, String)]) -> Vec<u8> {
+fn zip(parts: &[(String, impl AsRef<[u8]>)]) -> Vec<u8> {
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
     let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored);
     for (name, text) in parts {
         zip.start_file(name.as_str(), options).expect("memory");
-        zip.write_all(text.as_bytes()).expect("memory");
+        zip.write_all(text.as_ref()).expect("memory");
     }
     zip.finish().expect("memory").into_inner()
 }
@@ -232,12 +232,118 @@ fn the_header_is_found_as_in_csv() {
     assert_read(titled(), with(Header::Line(4)), &[r#"{"tea": "jam", "x": "y", "2": 3}"#], &[]);
     assert_read(cells("a"), with(Header::None), &[r#"{"column_1": "a"}"#], &[]);
 
-    for (rows, header, reason) in [
-        ("a|a\n1|2", Header::Detected, "two columns have the name 'a'"),
-        ("a\n\n1", Header::Line(2), "row 2, which is empty"),
-    ] {
-        let error = read_with(&one_sheet(cells(rows)), None, with(header)).expect_err(reason);
-        assert!(error.contains(reason), "{error}");
+    assert_read(cells("a|a\n1|2"), with(Header::Detected), &[r#"{"a": 1, "a_2": 2}"#], &["'a_2'"]);
+
+    let error = read_with(&one_sheet(cells("a\n\n1")), None, with(Header::Line(2)));
+    assert!(error.is_err_and(|error| error.contains("row 2, which is empty")));
+}
+
+#[test]
+fn a_header_of_two_rows_is_told_and_can_be_joined() {
+    let xml = cells("Region|Sales\n|2023|2024\nNorth|1|2\nSouth|3|4")
+        + r#"<mergeCells><mergeCell ref="A1:A2"/><mergeCell ref="B1:C1"/></mergeCells>"#;
+    let (_, told) = read_with(&one_sheet(xml.clone()), None, CsvOptions::default()).expect("read");
+    assert!(told[0].contains("--header-rows 2"), "{told:?}");
+
+    let rows = [
+        r#"{"Region": "North", "Sales 2023": 1, "Sales 2024": 2}"#,
+        r#"{"Region": "South", "Sales 2023": 3, "Sales 2024": 4}"#,
+    ];
+    assert_read(xml, CsvOptions { header_rows: Some(2), ..CsvOptions::default() }, &rows, &[]);
+}
+
+#[test]
+fn a_range_and_a_footer_leave_out_cells() {
+    let xml = || cells("Report\nx|a||note\ny|1|2\n|||z\nw|3|4|v\n\nsum|four|six");
+    let with = |range: &str, skip_footer| CsvOptions {
+        range: Some(range.into()),
+        skip_footer,
+        header_rows: Some(1),
+        ..CsvOptions::default()
+    };
+    let rows = [r#"{"a": 1, "column_2": 2}"#, r#"{"a": 3, "column_2": 4}"#];
+    assert_read(xml(), with("B2:C5", 0), &rows, &[]);
+    assert_read(xml(), with("B:C", 1), &rows, &[]);
+    assert_read(xml(), with("B:C", 9), &[], &[]);
+
+    let error = read_with(&one_sheet(xml()), None, with("F1:G9", 0));
+    assert!(error.is_err_and(|error| error.contains("no cell with a value")));
+}
+
+#[test]
+fn texts_that_are_amounts_are_numbers_on_request() {
+    let xml = || cells("a|b|c|d|e\n$1,234|37%|$5|$1,234|'7\n$0.50|0.15|€5|$5|'8\nNA");
+    let rows = [
+        r#"{"a": 1234, "b": 0.37, "c": "$5", "d": "$1,234", "e": "7"}"#,
+        r#"{"a": 0.5, "b": 0.15, "c": "€5", "d": "$5", "e": "8"}"#,
+        r#"{"a": null}"#,
+    ];
+    let told = ["'c=number'", "--decimal", "'e=number'", "is read as null"];
+    assert_read(xml(), CsvOptions { amounts: true, ..CsvOptions::default() }, &rows, &told);
+
+    let (_, told) = read_with(&one_sheet(xml()), None, CsvOptions::default()).expect("readable");
+    assert!(told[0].contains("--amounts"), "{told:?}");
+}
+
+/// The workbook with the bytes that `change` makes of each part, by its name and its text.
+fn rewritten(workbook: &[u8], change: &dyn Fn(&str, String) -> Vec<u8>) -> Vec<u8> {
+    let mut old = ZipArchive::new(Cursor::new(workbook)).expect("an archive");
+    let mut parts = Vec::new();
+    for index in 0..old.len() {
+        let part = old.by_index(index).expect("a part");
+        let name = part.name().expect("a name").into_owned();
+        let bytes = change(&name, std::io::read_to_string(part).expect("text"));
+        parts.push((name, bytes));
+    }
+    zip(&parts)
+}
+
+#[test]
+fn what_excel_reads_is_not_called_damaged() {
+    let plain = one_sheet(cells("name|n\n<c t=\"s\"><v>0</v></c>|12345"));
+    let declared =
+        |name: &str, xml: &str| format!(r#"<?xml version="1.0" encoding="{name}"?>{xml}"#);
+    let utf16 = |mark: &str, xml: &str, order: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        format!("{mark}{}", declared("UTF-16", xml)).encode_utf16().flat_map(order).collect()
+    };
+    let with_modules = |xml: String| {
+        let modules = r#"<sheet name="A" state="veryHidden" r:id=""/><sheet name="B"></sheet>"#;
+        xml.replace("<sheets>", &format!("<sheets>{modules}"))
+    };
+    // The time is at the same place in the header of each part.
+    let with_other_times = |mut bytes: Vec<u8>| {
+        let headers: Vec<usize> = memchr::memmem::find_iter(&bytes, b"PK\x03\x04").collect();
+        for header in headers {
+            bytes[header + 10] ^= 1;
+        }
+        bytes
+    };
+
+    let changes: [&dyn Fn(&str, String) -> Vec<u8>; 7] = [
+        &|_, xml| xml.into(),
+        &|_, xml| with_modules(xml).into(),
+        &|_, xml| utf16("\u{feff}", &xml, u16::to_le_bytes),
+        &|_, xml| utf16("\u{feff}", &with_modules(xml), u16::to_be_bytes),
+        &|name, xml| {
+            if name == "xl/0.xml" { utf16("", &xml, u16::to_le_bytes) } else { xml.into() }
+        },
+        &|_, xml| declared("utf-16", &xml).into(),
+        &|_, xml| encoding_rs::WINDOWS_1252.encode(&declared("ISO-8859-1", &xml)).0.into_owned(),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let changed = rewritten(&plain, change);
+        for mut bytes in [with_other_times(changed.clone()), changed] {
+            let expected = vec![r#"{"name": "Zoë", "n": 12345}"#.to_owned()];
+            let read = read_with(&bytes, None, CsvOptions::default());
+            assert_eq!(read, Ok((expected, vec![])), "{number}");
+
+            // A repair hides no damage.
+            let digits = [&b"12345"[..], b"1\x002\x003\x004"];
+            let digit = digits.iter().find_map(|digits| memchr::memmem::find(&bytes, digits));
+            bytes[digit.expect("not compressed")] = b'9';
+            let read = read_with(&bytes, None, CsvOptions::default());
+            assert!(read.is_err_and(|error| error.contains("damaged")), "{number}");
+        }
     }
 }
 
@@ -246,7 +352,7 @@ async fn a_sheet_that_is_no_table_is_not_an_error_of_reading() {
     let cause = async |bytes| {
         Import::from_reader(Cursor::new(bytes)).dry_run().await.expect_err("refused").cause
     };
-    assert!(matches!(cause(one_sheet(cells("a|a\n1|2"))).await, FileError::Workbook(_)));
+    assert!(matches!(cause(one_sheet(cells(""))).await, FileError::Workbook(_)));
     assert!(matches!(cause(zip(&[("a.csv".into(), String::new())])).await, FileError::Read(_)));
 }
 

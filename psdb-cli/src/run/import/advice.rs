@@ -61,7 +61,8 @@ mod tests {
     use crate::{help, parse};
 
     /// Together, they have every option of `import`.
-    const COMMANDS: [&str; 6] = [
+    const COMMANDS: [&str; 7] = [
+        "import a.xlsx --header-rows 2 --skip-footer 3 --range B3:F20 --amounts",
         "import a.csv --delimiter tab --quote \"'\" --header-line 3 --null '-,n. a.' --decimal ,",
         "import a.csv --delimiter ; --quote none --no-header --null '' --thousands space",
         "import a --path 'my data.items' --keep-extended-json --nan-as-text --sheet 'Q1 2026'",

@@ -8,7 +8,7 @@ use super::read_and_notes;
 use crate::files::csv::{ColumnType, CsvOptions, Header, Mark};
 
 /// The documents as an array, with the text of the error for a refused row, and the notes.
-fn read(text: &str, options: &CsvOptions) -> (Value, Vec<String>) {
+pub(super) fn read(text: &str, options: &CsvOptions) -> (Value, Vec<String>) {
     let (read, notes) = read_and_notes(text, options);
     (read.into_iter().map(|(_, read)| read.unwrap_or_else(Value::from)).collect(), notes)
 }
@@ -21,19 +21,28 @@ fn assert_notes(text: &str, notes: &[String], expected: &[&str]) {
 }
 
 #[track_caller]
-fn check_with(options: &CsvOptions, text: &str, expected: &Value, expected_notes: &[&str]) {
+pub(super) fn check_with(
+    options: &CsvOptions,
+    text: &str,
+    expected: &Value,
+    expected_notes: &[&str],
+) {
     let (documents, notes) = read(text, options);
     assert_eq!(&documents, expected, "{text:?}: {notes:#?}");
     assert_notes(text, &notes, expected_notes);
 }
 
 #[track_caller]
-fn check(text: &str, expected: &Value, expected_notes: &[&str]) {
+pub(super) fn check(text: &str, expected: &Value, expected_notes: &[&str]) {
     check_with(&CsvOptions::default(), text, expected, expected_notes);
 }
 
 /// The values of a column `x` beside a column of words, and the notes.
-fn column(cells: &[&str], delimiter: char, options: &CsvOptions) -> (Value, Vec<String>) {
+pub(super) fn column(
+    cells: &[&str],
+    delimiter: char,
+    options: &CsvOptions,
+) -> (Value, Vec<String>) {
     let mut text = format!("name{delimiter}x\n");
     for cell in cells {
         let quote = if cell.contains(delimiter) { "\"" } else { "" };
@@ -159,7 +168,6 @@ fn a_column_that_is_mostly_numbers_says_why_it_stays_text() {
         ("5.", "is an unusual", Some(json!(5.0))),
         ("601 234 567", "is an unusual", Some(json!(601_234_567))),
         ("1,23,456", "is an unusual", Some(json!(123_456))),
-        ("1.10", "would become equal", Some(json!(1.1))),
         ("1.1000000000000001", "would become equal", Some(json!(1.1))),
         ("2,5", "has another decimal mark", Some(json!(2.5))),
         ("$5", "has a unit", None),
@@ -182,6 +190,26 @@ fn a_column_that_is_mostly_numbers_says_why_it_stays_text() {
     for cells in [["02134", "04103", "80331"], ["FR", "DE", "7"], ["true", "maybe", "false"]] {
         assert_eq!(column(&cells, ',', &CsvOptions::default()), (json!(cells), vec![]));
     }
+}
+
+#[test]
+fn zeros_at_the_end_matter_only_in_versions() {
+    let table = |name: &str| format!("{name}\n1.1\n1.10\n0.0\n0.00\n");
+    for name in ["rain", "conversion_rate", "adConversions", "inversion", "cover"] {
+        check(&table(name), &json!([{name: 1.1}, {name: 1.1}, {name: 0.0}, {name: 0.0}]), &[]);
+    }
+    for name in ["version", "App Version", "javaVersion", "pluginversion", "os_ver"] {
+        let texts = json!([{name: "1.1"}, {name: "1.10"}, {name: "0.0"}, {name: "0.00"}]);
+        check(&table(name), &texts, &["'1.10' in line 3 would become equal"]);
+    }
+
+    // A value with two dots shows versions under any name.
+    for third in ["1.2.3", "1.100.200"] {
+        let cells = ["1.1", "1.10", third];
+        assert_eq!(column(&cells, ',', &CsvOptions::default()).0, json!(cells));
+    }
+    let padded = column(&["0.5", "0.50000000000000000000"], ',', &CsvOptions::default());
+    assert_eq!(padded, (json!([0.5, 0.5]), vec![]));
 }
 
 #[test]
@@ -408,7 +436,7 @@ fn any_text_is_read() {
         let text: String = (0..next(40)).map(|_| pieces[next(pieces.len())]).collect();
         let (read, _) = read_and_notes(&text, &CsvOptions::default());
         for error in read.into_iter().filter_map(|(_, read)| read.err()) {
-            let is_known = ["quote", "the record has", "two columns"].map(|it| error.contains(it));
+            let is_known = ["quote", "the record has"].map(|it| error.contains(it));
             assert!(is_known.contains(&true), "{text:?}: {error}");
         }
     }

@@ -12,6 +12,7 @@ use crate::files::source::Remarks;
 use crate::files::window::ReadWindow;
 
 mod guesses;
+mod reports;
 
 type Read = Vec<(u64, Result<Value, String>)>;
 
@@ -133,12 +134,6 @@ fn wrong_rows_are_reported_and_the_next_ones_are_read() {
     let reason = |at: usize| read[at].1.clone().expect_err("an error");
     assert!(
         reason(0).contains("has 4 values, the first has 2") && reason(4).contains("not closed")
-    );
-
-    let twice = read_with("name,name,x\na,b,1\n", &CsvOptions::default());
-    assert_eq!(twice.len(), 1);
-    assert!(
-        twice[0].1.as_ref().is_err_and(|error| error.contains("two columns have the name 'name'"))
     );
 }
 
