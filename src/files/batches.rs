@@ -9,15 +9,9 @@
 //! ```
 //! A live pipe may not fill a batch for a long time. The import then takes what is there after
 //! [`PATIENCE`].
-//!
-//! The types of a CSV file need all of its rows, so it is read twice. A pipe cannot be read twice,
-//! so it is copied until its end, in memory or in a temporary file. If the user gives the types of
-//! all columns, its documents come at once.
 
-use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,21 +19,14 @@ use crate::Error;
 use crate::env::lock::{Mutex, rank};
 use tokio::sync::mpsc;
 
-use super::bson::BsonDocuments;
-use super::bson::archive::Archive;
 use super::bson::dump::Collection;
-use super::bson::folder::{self, DumpFolder};
-use super::csv::{self, CsvDocuments, Surveyed};
-use super::document::{Converter, ImportedDocument};
+use super::document::ImportedDocument;
 use super::document_reader::{DocumentReader, FileRecord};
-use super::format::FileFormat;
 use super::import::ImportOptions;
-use super::json::JsonDocuments;
-use super::room::{ImportRoom, SourceCopy};
+use super::input::{ImportInput, open};
+use super::room::ImportRoom;
 use super::sorted::{PART_BYTES, SortedDocuments};
-use super::source::{self, Remarks, SourceContent};
-use super::window::ReadWindow;
-use super::workbook::SheetReader;
+use super::source::Remarks;
 
 /// The largest number of documents in one of the first batches.
 pub(crate) const BATCH_DOCUMENTS: usize = 1_000;
@@ -51,32 +38,6 @@ const LATER_BATCH_DOCUMENTS: usize = 8_000;
 const BATCH_BYTES: usize = 4 << 20;
 /// How long the documents of a live pipe wait until they are stored.
 const PATIENCE: Duration = Duration::from_secs(1);
-
-/// Where documents come from.
-pub(crate) enum ImportInput {
-    /// A file, and its name.
-    File(File, PathBuf),
-    /// A pipe or a device.
-    Pipe(Box<dyn Read + Send>),
-    /// A folder of `mongodump`.
-    Folder(PathBuf),
-}
-
-impl ImportInput {
-    /// Opens a file, a folder or a pipe.
-    pub(crate) fn open(path: PathBuf) -> io::Result<ImportInput> {
-        let metadata = std::fs::metadata(&path)?;
-        if metadata.is_dir() {
-            return Ok(ImportInput::Folder(path));
-        }
-        let file = File::open(&path)?;
-        Ok(if metadata.is_file() {
-            ImportInput::File(file, path)
-        } else {
-            ImportInput::Pipe(Box::new(file))
-        })
-    }
-}
 
 /// Some documents of an import. They belong to the same collection.
 #[derive(Debug, Default)]
@@ -280,183 +241,6 @@ fn read_all(
         }
     }
     Ok(())
-}
-
-/// Finds out what the input is, and begins to read its documents.
-fn open(
-    input: ImportInput,
-    options: ImportOptions,
-    remarks: &Remarks,
-    room: ImportRoom,
-) -> io::Result<(DocumentReader, Vec<Collection>)> {
-    let encoding = options.known_encoding().map_err(io::Error::other)?;
-    let ImportOptions { format, csv, features, path, sheet, keep_metadata, .. } = options;
-    let is_csv = matches!(format, Some(FileFormat::Csv | FileFormat::Tsv));
-    let mut converter = Converter::new(remarks.clone());
-    converter.keep_metadata = keep_metadata;
-    converter.keep_extended_json = options.keep_extended_json;
-    converter.nan_as_text = options.nan_as_text;
-    // An option that would have no effect is a mistake.
-    let check = |is_workbook: bool, is_json: bool| {
-        if sheet.is_some() && !is_workbook {
-            Err(io::Error::other("it is not a workbook, so it has no sheets for --sheet"))
-        } else if (path.is_some() || options.keep_extended_json) && !is_json {
-            Err(io::Error::other("it is not JSON, which --path and --keep-extended-json are for"))
-        } else {
-            Ok(())
-        }
-    };
-
-    // The same bytes once more, for a CSV file.
-    let mut again = Again::None;
-    let mut beside = Collection::default();
-    let reader: Box<dyn Read + Send> = match input {
-        ImportInput::Folder(_) if keep_metadata => return Err(without_metadata()),
-        ImportInput::Folder(path) => {
-            check(false, false)?;
-            let (folder, collections) = DumpFolder::open(&path, converter, remarks)?;
-            return Ok((DocumentReader::Folder(folder), collections));
-        }
-        ImportInput::File(file, path) => {
-            again = Again::File(file.try_clone()?);
-            beside = folder::beside(&path);
-            Box::new(file)
-        }
-        ImportInput::Pipe(pipe) if is_csv => {
-            let copy = PipeCopy::default();
-            *copy.lock() = Some(room.copy());
-            again = Again::Copy(copy.clone());
-            Box::new(Copied { source: pipe, copy })
-        }
-        ImportInput::Pipe(pipe) => pipe,
-    };
-
-    let opened = source::open(reader, encoding, remarks)?;
-    check(
-        opened.content == SourceContent::Workbook,
-        opened.content == SourceContent::Text && !is_csv,
-    )?;
-    match opened.content {
-        SourceContent::Workbook => {
-            again.stop();
-            let file = if let Again::File(file) = again { Some(file) } else { None };
-            let remarks = remarks.clone();
-            let reader = SheetReader { sheet, options: csv, converter, remarks, room };
-            Ok((DocumentReader::Sheet(reader.start(opened.reader, file)), Vec::new()))
-        }
-        SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
-            Err(without_metadata())
-        }
-        SourceContent::Bson => Ok((
-            DocumentReader::Bson(BsonDocuments::new(ReadWindow::new(opened.reader), converter)),
-            vec![beside],
-        )),
-        SourceContent::MongoArchive => {
-            let (documents, collections) =
-                Archive::open(ReadWindow::new(opened.reader), converter, remarks)?;
-            Ok((DocumentReader::Archive(documents), collections))
-        }
-        SourceContent::Text if is_csv => {
-            let window = ReadWindow::new(opened.reader);
-            let mut documents = match csv::survey(window, &csv, opened.has_mark, remarks)? {
-                Surveyed::Ready(documents) => {
-                    again.stop();
-                    documents
-                }
-                Surveyed::Refused(record) => {
-                    return Ok((DocumentReader::Refused(Some(record)), Vec::new()));
-                }
-                Surveyed::ReadAgain(table) => {
-                    let opened = source::open(again.start()?, encoding, &remarks.unseen())?;
-                    CsvDocuments::new(ReadWindow::new(opened.reader), table)?
-                }
-            };
-            documents.converter = converter;
-            Ok((DocumentReader::Csv(documents), Vec::new()))
-        }
-        SourceContent::Text => {
-            let mut window = ReadWindow::new(opened.reader);
-            if format == Some(FileFormat::Xlsx) && !matches!(window.peek()?, Some(b'{' | b'[')) {
-                return Err(io::Error::other(if window.bytes().is_empty() {
-                    "it is empty, and not a workbook"
-                } else {
-                    "it is text, and not a workbook; if it is CSV, add --format csv"
-                }));
-            }
-            if format.is_none() {
-                window.peek()?;
-                if looks_like_csv(window.bytes()) {
-                    remarks.add("it does not begin like JSON; if it is CSV, add --format csv");
-                }
-            }
-            let is_by_line = format == Some(FileFormat::Ndjson);
-            let path = path.as_deref().or(features.then_some("features"));
-            let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
-            Ok((DocumentReader::Json(json), Vec::new()))
-        }
-    }
-}
-
-/// The error of a dump of MongoDB whose documents should keep the metadata of PSDB.
-fn without_metadata() -> io::Error {
-    io::Error::other("it is a dump of MongoDB, and --keep-metadata is for JSON and CSV")
-}
-
-/// Whether the first line could have the names of a CSV file, and no JSON.
-fn looks_like_csv(text: &[u8]) -> bool {
-    let line = text.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let has_separator = line.iter().any(|byte| matches!(byte, b',' | b';' | b'\t' | b'|'));
-    has_separator && !line.iter().any(|byte| matches!(byte, b'{' | b'['))
-}
-
-/// The bytes of a source for a second time.
-enum Again {
-    None,
-    File(File),
-    Copy(PipeCopy),
-}
-
-/// What was read of a pipe; `None` if it is not needed.
-type PipeCopy = Arc<Mutex<Option<SourceCopy>, rank::ImportCopy>>;
-
-impl Again {
-    /// Returns to the first byte.
-    fn start(self) -> io::Result<Box<dyn Read + Send>> {
-        match self {
-            Again::File(mut file) => {
-                file.rewind()?;
-                Ok(Box::new(file))
-            }
-            Again::Copy(copy) => {
-                let Some(copy) = copy.lock().take() else { return Again::None.start() };
-                Ok(Box::new(copy))
-            }
-            Again::None => Ok(Box::new(io::empty())),
-        }
-    }
-
-    /// Copies no more.
-    fn stop(&self) {
-        if let Again::Copy(copy) = self {
-            *copy.lock() = None;
-        }
-    }
-}
-
-/// Reads a pipe and keeps a copy.
-struct Copied {
-    source: Box<dyn Read + Send>,
-    copy: PipeCopy,
-}
-
-impl Read for Copied {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.source.read(buffer)?;
-        if let Some(copy) = &mut *self.copy.lock() {
-            io::Write::write_all(copy, &buffer[..read])?;
-        }
-        Ok(read)
-    }
 }
 
 #[cfg(test)]

@@ -62,6 +62,7 @@ mod export;
 mod extended_json;
 mod format;
 mod import;
+mod input;
 mod json;
 mod non_finite;
 mod room;

@@ -28,7 +28,8 @@ pub use options::{ImportOptions, OnConflict};
 pub use report::{FailedDocument, ImportError, ImportEvent, ImportSummary};
 
 use super::FileError;
-use super::batches::{DocumentBatch, DocumentBatches, ImportInput, batches};
+use super::batches::{DocumentBatch, DocumentBatches, batches};
+use super::input::ImportInput;
 use super::room::ImportRoom;
 use super::source::Remarks;
 use crate::Client;
