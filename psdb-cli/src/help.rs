@@ -153,7 +153,8 @@ const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
 whose first row names the fields. In CSV a column has numbers or booleans only if all of its values \
 are. A note tells each guess about a file, and the option that overrules it. Files may be packed \
-with gzip or zstd.
+with gzip or zstd. Several files, or a pattern such as *.csv, are one import, in which each column \
+has one type.
 
 An _id is kept. _version, _created_at and _updated_at of an export are ignored without \
 --keep-metadata; other fields with these names become original_version and so on. \
@@ -192,6 +193,7 @@ With -v the number of stored documents is reported.
   --dry-run                      store nothing, and show the fields and their types
 
   import films.ndjson
+  import sales-*.csv
   import customers.csv --text zip,phone --dry-run";
 
 const FROM: &str = "\
@@ -525,8 +527,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "import",
-        "import FILE [OPTION ...]",
-        "insert the documents of a file: JSON, CSV or a dump of MongoDB; '-' is a pipe",
+        "import FILE ... [OPTION ...]",
+        "insert the documents of files: JSON, CSV or a dump of MongoDB; '-' is a pipe",
         IMPORT,
     ),
     topic(

@@ -68,16 +68,20 @@ impl Files {
         &self,
         py: Python<'_>,
         database: Option<String>,
-        path: PathBuf,
+        paths: Vec<PathBuf>,
         options: Options,
     ) -> PyResult<Call> {
         let is_dry = options.dry_run;
-        let import = Import::from_path(&path).options(options.checked().or_raise(py)?);
+        let import = Import::from_paths(&paths).options(options.checked().or_raise(py)?);
         self.0.call(py, async move |client| {
             let (mut errors, mut notes) = (Vec::new(), Vec::new());
             let import = import.on_event(|event| match event {
                 ImportEvent::Failed(it) if errors.len() < LISTED => {
-                    errors.push(json!({"line": it.line, "message": it.error.to_string()}));
+                    let mut problem = json!({"line": it.line, "message": it.error.to_string()});
+                    if let Some(file) = it.file {
+                        problem["file"] = file.to_string_lossy().into();
+                    }
+                    errors.push(problem);
                 }
                 ImportEvent::Note { text, .. } if notes.len() < LISTED => notes.push(text),
                 ImportEvent::Expiry { database, index, command } => notes.push(format!(
@@ -97,7 +101,11 @@ impl Files {
 
             let done = report(&error.summary, &errors, &notes)?;
             let changed = error.summary.imported();
-            let message = format!("{}: {}", path.display(), error.cause);
+            let only = if let [only] = &paths[..] { Some(only.as_path()) } else { None };
+            let message = match error.file.as_deref().or(only) {
+                Some(file) => format!("{}: {}", file.display(), error.cause),
+                None => error.cause.to_string(),
+            };
             let failure = Failure::of_file(error.cause, message);
             let failure =
                 if changed + error.uncertain > 0 { failure.after(changed) } else { failure };
@@ -185,6 +193,14 @@ impl Files {
     fn abandon_restore(&self, py: Python<'_>) -> PyResult<Call> {
         self.0.call(py, async move |it| Ok(data!(it.abandon_restore().await?.unwrap_or_default())))
     }
+}
+
+#[pyfunction]
+pub(crate) fn matching_paths(py: Python<'_>, pattern: &str) -> PyResult<Vec<PathBuf>> {
+    py.detach(|| psdb::files::matching_paths(pattern)).map_err(|error| {
+        let message = error.to_string();
+        Failure::of_file(error, message).raised(py)
+    })
 }
 
 #[pyfunction]

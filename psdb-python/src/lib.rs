@@ -76,6 +76,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(keys::key, module)?)?;
     module.add_function(wrap_pyfunction!(keys::key_from_file, module)?)?;
     module.add_function(wrap_pyfunction!(keys::rotate_key, module)?)?;
+    module.add_function(wrap_pyfunction!(files::matching_paths, module)?)?;
     module.add_function(wrap_pyfunction!(files::prune_backups, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;

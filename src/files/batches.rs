@@ -48,6 +48,8 @@ pub(crate) struct DocumentBatch {
     pub(crate) collection: usize,
     /// The numbers of the lines where the documents begin.
     pub(crate) numbers: Vec<u64>,
+    /// The positions of their files, in the same order.
+    pub(crate) files: Vec<usize>,
     /// The documents, in the same order.
     pub(crate) documents: Vec<ImportedDocument>,
     /// What cannot be sent to the database.
@@ -60,6 +62,7 @@ pub(crate) struct DocumentBatch {
 pub(crate) struct UnreadableDocument {
     /// How many documents of the batch come before it.
     pub(crate) position: usize,
+    pub(crate) file: usize,
     pub(crate) line: u64,
     pub(crate) error: Error,
 }
@@ -76,6 +79,7 @@ impl DocumentBatch {
             self.refused.truncate(1);
             self.documents.truncate(position);
             self.numbers.truncate(position);
+            self.files.truncate(position);
         }
     }
 
@@ -89,16 +93,18 @@ impl DocumentBatch {
     }
 
     fn push(&mut self, record: FileRecord) {
-        self.collection = record.collection;
-        match record.document {
+        let FileRecord { line, document, collection, file } = record;
+        self.collection = collection;
+        match document {
             Ok(document) => {
                 self.bytes += document.1.bytes().len();
-                self.numbers.push(record.line);
+                self.numbers.push(line);
+                self.files.push(file);
                 self.documents.push(document);
             }
             Err(error) => {
                 let position = self.documents.len();
-                self.refused.push(UnreadableDocument { position, line: record.line, error });
+                self.refused.push(UnreadableDocument { position, file, line, error });
             }
         }
     }
@@ -143,7 +149,7 @@ pub(crate) fn batches(
         live.clone().map_or_else(|| Filling::Own(DocumentBatch::default()), Filling::Shared);
     std::thread::spawn(move || {
         // Without an error, the end of this thread would look like the end of the input.
-        let read = || read_all(input, options, (&remarks, room), &mut filling, &sender);
+        let read = || read_all(input, &options, (&remarks, room), &mut filling, &sender);
         let read = catch_unwind(AssertUnwindSafe(read))
             .unwrap_or_else(|_| Err(io::Error::other("its reader has panicked")));
 
@@ -196,12 +202,12 @@ impl DocumentBatches {
 /// Reads all documents and sends the full batches. The last one stays in `filling`.
 fn read_all(
     input: ImportInput,
-    options: ImportOptions,
+    options: &ImportOptions,
     (remarks, room): (&Remarks, ImportRoom),
     filling: &mut Filling,
     sender: &mpsc::Sender<io::Result<DocumentBatch>>,
 ) -> io::Result<()> {
-    let ImportOptions { skip: mut left_to_skip, sort, .. } = options;
+    let ImportOptions { skip: mut left_to_skip, sort, .. } = *options;
     let (mut records, collections) = open(input, options, remarks, room)?;
     if matches!(records, DocumentReader::Refused(_)) {
         // The reason is no document that could be skipped.

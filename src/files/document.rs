@@ -9,7 +9,7 @@
 //! | [`NaN` and `Infinity`](super::non_finite) | null |
 //!
 //! Invariants: a document that PSDB exported is never changed; it is known by the metadata at its
-//! end. In any other, the first change of each kind after the id is told in a remark.
+//! end. In any other, the first change of each kind is told in a remark.
 
 use super::csv::notes::escaped;
 use super::source::Remarks;
@@ -73,7 +73,8 @@ impl Converter {
         } else if let Some(id) = id_of(&mut value) {
             *id = extended_json::plain(id.clone());
         }
-        self.ready(&with_text_id(value)?)
+        let document = self.with_text_id(value)?;
+        self.ready(&document)
     }
 
     /// Makes a document from one of MongoDB, whose fields are all its own.
@@ -87,7 +88,7 @@ impl Converter {
             *id = Value::String(id.to_json());
         }
         self.rename_reserved(&mut value);
-        with_text_id(value)?.split_id()
+        self.with_text_id(value)?.split_id()
     }
 
     /// Separates the id of a document from its other fields. With `keep_metadata` a document with
@@ -134,6 +135,17 @@ impl Converter {
         Ok(document)
     }
 
+    fn with_text_id(&mut self, mut value: Value) -> Result<EncodedDocument, Error> {
+        if let Some(id @ (Value::Int(_) | Value::Float(_) | Value::Object(_))) = id_of(&mut value) {
+            let text = id.to_json();
+            if !matches!(id, Value::Object(_)) {
+                self.tell("id", || Some(id_note(&text)));
+            }
+            *id = Value::String(text);
+        }
+        EncodedDocument::from_value(&value)
+    }
+
     /// Renames the fields whose names PSDB needs for its metadata.
     fn rename_reserved(&mut self, document: &mut Value) {
         let Value::Object(fields) = document else { return };
@@ -164,6 +176,14 @@ impl Converter {
     }
 }
 
+/// The note about the first number that becomes the text of an `_id`.
+pub(super) fn id_note(number: &str) -> String {
+    format!(
+        "an _id is always text, so the number {number} is stored as '{number}', as are all such \
+         ids; a number in another field is equal to it only as text, as in str(d[\"customer\"])"
+    )
+}
+
 /// The path that a field of another product has here.
 pub(super) fn stored_path(path: &str) -> String {
     let is_reserved = path.split('.').next().is_some_and(|name| RESERVED_FIELDS.contains(&name));
@@ -173,13 +193,6 @@ pub(super) fn stored_path(path: &str) -> String {
 fn id_of(document: &mut Value) -> Option<&mut Value> {
     let Value::Object(fields) = document else { return None };
     fields.iter_mut().find(|(name, _)| name == "_id").map(|(_, id)| id)
-}
-
-fn with_text_id(mut value: Value) -> Result<EncodedDocument, Error> {
-    if let Some(id @ (Value::Int(_) | Value::Float(_) | Value::Object(_))) = id_of(&mut value) {
-        *id = Value::String(id.to_json());
-    }
-    EncodedDocument::from_value(&value)
 }
 
 /// Whether a document has a version and both times as PSDB writes them, in any place.
@@ -241,6 +254,9 @@ mod tests {
                 assert_eq!((id.as_str(), body.as_str()), (text, r#"{"x": 1}"#));
             }
         }
+        let told = |id: &str| read(&format!(r#"{{"_id": {id}}}"#)).2;
+        assert!(matches!(&told("7")[..], [only] if only.contains("7 is stored as '7'")));
+        assert!(told(r#""7""#).is_empty() && told(r#"{"n": 7}"#).is_empty());
         assert!(Converter::default().json(br#"{"_id": null}"#).is_err());
         assert!(Converter::default().json(br#"{"_id": [1]}"#).is_err());
     }
@@ -290,7 +306,7 @@ mod tests {
                 format!(
                     r#"{{"original_version": 3, "original_created_at": {TIME}, "original_updated_at": {TIME}}}"#
                 ),
-                4,
+                5,
             ),
             // An export whose keys another program has sorted.
             (

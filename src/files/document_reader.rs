@@ -19,6 +19,7 @@ use super::bson::archive::Archive;
 use super::bson::folder::DumpFolder;
 use super::csv::CsvDocuments;
 use super::document::ImportedDocument;
+use super::file_sequence::FileSequence;
 use super::json::JsonDocuments;
 use super::sorted::SortedDocuments;
 use super::workbook::SheetDocuments;
@@ -35,12 +36,14 @@ pub(crate) struct FileRecord {
     pub(crate) document: Result<ImportedDocument, Error>,
     /// The collection that it belongs to, as a position in the list of collections.
     pub(crate) collection: usize,
+    /// The position of its file among those of the import.
+    pub(crate) file: usize,
 }
 
 impl FileRecord {
     /// A record of a file with one collection.
     pub(crate) fn new(line: u64, document: Result<ImportedDocument, Error>) -> FileRecord {
-        FileRecord { line, document, collection: 0 }
+        FileRecord { line, document, collection: 0, file: 0 }
     }
 }
 
@@ -52,6 +55,7 @@ pub(crate) enum DocumentReader {
     Sheet(SheetDocuments),
     Archive(Archive),
     Folder(DumpFolder),
+    Files(Box<FileSequence>),
     Sorted(Box<SortedDocuments>),
     /// A file that is refused as a whole, for this reason.
     Refused(Option<FileRecord>),
@@ -67,6 +71,7 @@ impl DocumentReader {
             DocumentReader::Sheet(sheet) => sheet.next_record(),
             DocumentReader::Archive(archive) => archive.next_record(),
             DocumentReader::Folder(folder) => folder.next_record(),
+            DocumentReader::Files(files) => files.next_record(),
             DocumentReader::Sorted(sorted) => sorted.next_record(),
             DocumentReader::Refused(record) => Ok(record.take()),
         }

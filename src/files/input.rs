@@ -16,6 +16,7 @@ use super::bson::folder::{self, DumpFolder};
 use super::csv::{self, CsvDocuments, Surveyed};
 use super::document::Converter;
 use super::document_reader::DocumentReader;
+use super::file_sequence::{FileSequence, SourceFile};
 use super::format::FileFormat;
 use super::import::ImportOptions;
 use super::json::JsonDocuments;
@@ -33,6 +34,8 @@ pub(crate) enum ImportInput {
     Pipe(Box<dyn Read + Send>),
     /// A folder of `mongodump`.
     Folder(PathBuf),
+    /// Several files, which are not open yet.
+    Files(Vec<SourceFile>),
 }
 
 impl ImportInput {
@@ -54,35 +57,26 @@ impl ImportInput {
 /// Finds out what the input is, and begins to read its documents.
 pub(super) fn open(
     input: ImportInput,
-    options: ImportOptions,
+    options: &ImportOptions,
     remarks: &Remarks,
     room: ImportRoom,
 ) -> io::Result<(DocumentReader, Vec<Collection>)> {
     let encoding = options.known_encoding().map_err(io::Error::other)?;
-    let ImportOptions { format, csv, features, path, sheet, keep_metadata, .. } = options;
-    let is_csv = matches!(format, Some(FileFormat::Csv | FileFormat::Tsv));
-    let mut converter = Converter::new(remarks.clone());
-    converter.keep_metadata = keep_metadata;
-    converter.keep_extended_json = options.keep_extended_json;
-    converter.nan_as_text = options.nan_as_text;
-    // An option that would have no effect is a mistake.
-    let check = |is_workbook: bool, is_json: bool| {
-        if sheet.is_some() && !is_workbook {
-            Err(io::Error::other("it is not a workbook, so it has no sheets for --sheet"))
-        } else if (path.is_some() || options.keep_extended_json) && !is_json {
-            Err(io::Error::other("it is not JSON, which --path and --keep-extended-json are for"))
-        } else {
-            Ok(())
-        }
-    };
+    let ImportOptions { format, keep_metadata, .. } = *options;
+    let is_csv = options.is_csv();
+    let converter = converter(options, remarks);
 
     // The same bytes once more, for a CSV file.
     let mut again = Again::None;
     let mut beside = Collection::default();
     let reader: Box<dyn Read + Send> = match input {
+        ImportInput::Files(files) => {
+            let files = FileSequence::open(files, remarks, room)?;
+            return Ok((DocumentReader::Files(Box::new(files)), Vec::new()));
+        }
         ImportInput::Folder(_) if keep_metadata => return Err(without_metadata()),
         ImportInput::Folder(path) => {
-            check(false, false)?;
+            check_content(options, None)?;
             let (folder, collections) = DumpFolder::open(&path, converter, remarks)?;
             return Ok((DocumentReader::Folder(folder), collections));
         }
@@ -101,16 +95,12 @@ pub(super) fn open(
     };
 
     let opened = source::open(reader, encoding, remarks)?;
-    check(
-        opened.content == SourceContent::Workbook,
-        opened.content == SourceContent::Text && !is_csv,
-    )?;
+    check_content(options, Some(opened.content))?;
     match opened.content {
         SourceContent::Workbook => {
             again.stop();
             let file = if let Again::File(file) = again { Some(file) } else { None };
-            let remarks = remarks.clone();
-            let reader = SheetReader { sheet, options: csv, converter, remarks, room };
+            let reader = sheet_reader(options, remarks, room);
             Ok((DocumentReader::Sheet(reader.start(opened.reader, file)), Vec::new()))
         }
         SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
@@ -127,7 +117,7 @@ pub(super) fn open(
         }
         SourceContent::Text if is_csv => {
             let window = ReadWindow::new(opened.reader);
-            let mut documents = match csv::survey(window, &csv, opened.has_mark, remarks)? {
+            let mut documents = match csv::survey(window, &options.csv, opened.has_mark, remarks)? {
                 Surveyed::Ready(documents) => {
                     again.stop();
                     documents
@@ -159,10 +149,47 @@ pub(super) fn open(
                 }
             }
             let is_by_line = format == Some(FileFormat::Ndjson);
-            let path = path.as_deref().or(features.then_some("features"));
+            let path = options.path.as_deref().or(options.features.then_some("features"));
             let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
             Ok((DocumentReader::Json(json), Vec::new()))
         }
+    }
+}
+
+/// Refuses an option that would have no effect on this content. A directory has none.
+pub(super) fn check_content(
+    options: &ImportOptions,
+    content: Option<SourceContent>,
+) -> io::Result<()> {
+    let is_json = content == Some(SourceContent::Text) && !options.is_csv();
+    if options.sheet.is_some() && content != Some(SourceContent::Workbook) {
+        Err(io::Error::other("it is not a workbook, so it has no sheets for --sheet"))
+    } else if (options.path.is_some() || options.keep_extended_json) && !is_json {
+        Err(io::Error::other("it is not JSON, which --path and --keep-extended-json are for"))
+    } else {
+        Ok(())
+    }
+}
+
+pub(super) fn converter(options: &ImportOptions, remarks: &Remarks) -> Converter {
+    let mut converter = Converter::new(remarks.clone());
+    converter.keep_metadata = options.keep_metadata;
+    converter.keep_extended_json = options.keep_extended_json;
+    converter.nan_as_text = options.nan_as_text;
+    converter
+}
+
+pub(super) fn sheet_reader(
+    options: &ImportOptions,
+    remarks: &Remarks,
+    room: ImportRoom,
+) -> SheetReader {
+    SheetReader {
+        sheet: options.sheet.clone(),
+        options: options.csv.clone(),
+        converter: converter(options, remarks),
+        remarks: remarks.clone(),
+        room,
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | task | start with |
 //! |---|---|
-//! | store the documents of a file, or see their fields first | [`Import`] |
+//! | store the documents of files, or see their fields first | [`Import`] |
 //! | write a database, or the results of a query | [`Export`] |
 //! | write documents that come from elsewhere | [`DocumentWriter`] |
 //!
@@ -60,11 +60,13 @@ mod encoding;
 mod error;
 mod export;
 mod extended_json;
+mod file_sequence;
 mod format;
 mod import;
 mod input;
 mod json;
 mod non_finite;
+mod pattern;
 mod room;
 mod sorted;
 mod source;
@@ -84,5 +86,6 @@ pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict,
 };
+pub use pattern::matching_paths;
 #[doc(hidden)]
 pub use room::ImportRoom;

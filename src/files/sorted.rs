@@ -29,6 +29,7 @@ struct Item {
     id: Option<DocumentId>,
     /// Its position in the source. A line can have several documents.
     position: u64,
+    file: usize,
     line: u64,
     body: bytes::Bytes,
 }
@@ -106,14 +107,14 @@ impl SortedDocuments {
                 return Ok(None);
             }
             match source.next_record()? {
-                Some(FileRecord { line, collection, document: Ok((id, body)) }) => {
+                Some(FileRecord { line, collection, file, document: Ok((id, body)) }) => {
                     // A copy has no spare room, so its length is the memory that it takes.
                     let body = bytes::Bytes::copy_from_slice(body.bytes());
                     self.read += 1;
                     self.unsorted_bytes += size_of::<Item>() + body.len();
                     let head = id.as_ref().map_or(0, head_of);
                     let position = self.read;
-                    self.unsorted.push(Item { collection, head, id, position, line, body });
+                    self.unsorted.push(Item { collection, head, id, position, file, line, body });
                 }
                 Some(refused) => return Ok(Some(refused)),
                 None => self.source = None,
@@ -125,9 +126,9 @@ impl SortedDocuments {
 
         let Some(Reverse((item, part))) = self.heads.pop() else { return Ok(None) };
         self.advance(part)?;
-        let Item { collection, id, line, body, .. } = item;
+        let Item { collection, id, file, line, body, .. } = item;
         let body = EncodedDocument::from_bytes(body).map_err(io::Error::other)?;
-        Ok(Some(FileRecord { line, collection, document: Ok((id, body)) }))
+        Ok(Some(FileRecord { line, collection, file, document: Ok((id, body)) }))
     }
 
     /// Sorts the documents that are in memory. Only the last part stays there.

@@ -8,7 +8,9 @@
 //!
 //! Invariant: the first document of a live pipe is not held back for more bytes.
 
+use std::collections::HashMap;
 use std::io::{self, Cursor, Read};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,6 +24,8 @@ use crate::env::lock::{Mutex, rank};
 
 /// How many times a file may be compressed. A file can be made that decompresses to itself.
 const MAX_COMPRESSIONS: usize = 4;
+/// How many remarks of one kind an import of several files has.
+const MAX_SIMILAR_REMARKS: usize = 5;
 
 /// A source after decompression.
 pub(crate) struct OpenedSource {
@@ -47,24 +51,49 @@ pub(crate) enum SourceContent {
 /// What a reader noticed about a whole file, for the user.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Remarks {
-    texts: Arc<Mutex<Vec<String>, rank::ImportRemarks>>,
+    list: Arc<Mutex<RemarkList, rank::ImportRemarks>>,
+    /// The name of the file, if the import has several.
+    file: Option<Arc<str>>,
     /// Whether the import that takes them has ended.
     is_closed: Arc<AtomicBool>,
 }
 
+#[derive(Debug, Default)]
+struct RemarkList {
+    untaken: Vec<String>,
+    /// How many there were of each kind: of each text without its numbers and quoted parts.
+    counts: HashMap<String, usize>,
+}
+
 impl Remarks {
     pub(crate) fn add(&self, remark: impl Into<String>) {
-        self.texts.lock().push(remark.into());
+        let (remark, mut list) = (remark.into(), self.list.lock());
+        let Some(file) = &self.file else { return list.untaken.push(remark) };
+
+        // A thousand files from one program would have the same remark a thousand times.
+        let unquoted = remark.split('\'').step_by(2).flat_map(str::chars);
+        let count = list.counts.entry(unquoted.filter(|c| !c.is_ascii_digit()).collect());
+        let count = *count.and_modify(|count| *count += 1).or_insert(1);
+        if count <= MAX_SIMILAR_REMARKS {
+            let is_last = count == MAX_SIMILAR_REMARKS;
+            let end = if is_last { " (further notes of this kind are left out)" } else { "" };
+            list.untaken.push(format!("{file}: {remark}{end}"));
+        }
+    }
+
+    /// Remarks of the same import that begin with the name of one of its files.
+    pub(crate) fn about(&self, file: &Path) -> Remarks {
+        Remarks { file: Some(file.to_string_lossy().into()), ..self.clone() }
     }
 
     /// Takes the remarks that were not taken yet.
     pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut *self.texts.lock())
+        std::mem::take(&mut self.list.lock().untaken)
     }
 
     /// Remarks of the same import that it does not see, for a second reading.
     pub(crate) fn unseen(&self) -> Remarks {
-        Remarks { texts: Arc::default(), ..self.clone() }
+        Remarks { list: Arc::default(), ..self.clone() }
     }
 
     /// Lets all further reads of the source fail.

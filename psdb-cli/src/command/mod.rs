@@ -326,10 +326,11 @@ pub(crate) enum Constraint {
     List,
 }
 
-/// An import of a file, or of standard input if its name is `-`.
+/// An import of files, or of standard input if the only name is `-`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Import {
-    pub(crate) file: String,
+    /// At least one. Each is a file, a pattern, or several of these with spaces between them.
+    pub(crate) files: Vec<String>,
     pub(crate) options: ImportOptions,
     /// Only read the file, and show what would be imported.
     pub(crate) dry_run: bool,

@@ -6,7 +6,8 @@
 //! import my films.csv --text zip,phone
 //! import --text zip "films --old.csv"
 //! ```
-//! A name with ` --` inside needs quotes.
+//! A name with ` --` inside needs quotes. Whether `import a.csv b.csv` names one file or two depends
+//! on the files that exist, so the command decides that when it runs.
 
 use psdb::files::{ExportOptions, FileFormat, ImportOptions};
 
@@ -21,20 +22,20 @@ type Opt<'a> = (&'a str, Option<&'a str>);
 impl<'a> Parser<'a> {
     pub(super) fn import(&mut self) -> Parsed<Import> {
         let mut options = ImportOptions::default();
-        let (mut file, mut dry_run) = (None, false);
-        while let Some((name, value)) = self.option(&mut file)? {
+        let (mut files, mut dry_run) = (Vec::new(), false);
+        while let Some((name, value)) = self.option(&mut files)? {
             match name {
                 "--dry-run" => dry_run = true,
                 _ => options.set(name, &mut || self.value(name, value))?,
             }
         }
-        Ok(Import { file: self.needed(file)?, options, dry_run })
+        Ok(Import { files: self.needed(files)?, options, dry_run })
     }
 
     pub(super) fn export(&mut self) -> Parsed<Export> {
         let mut options = ExportOptions::default();
-        let mut file = None;
-        while let Some((name, value)) = self.option(&mut file)? {
+        let mut files = Vec::new();
+        while let Some((name, value)) = self.option(&mut files)? {
             match name {
                 "--format" => once(
                     &mut options.format,
@@ -45,11 +46,12 @@ impl<'a> Parser<'a> {
                 unknown => return Err(unknown_option(unknown)),
             }
         }
-        Ok(Export { file: self.needed(file)?, options })
+        let [file] = self.needed(files)?.try_into().map_err(|_| "the file is given twice")?;
+        Ok(Export { file, options })
     }
 
-    /// Takes the next option; `None` at the end. The name of a file before it goes into `file`.
-    fn option(&mut self, file: &mut Option<String>) -> Parsed<Option<Opt<'a>>> {
+    /// Takes the next option; `None` at the end. The names of files before it go into `files`.
+    fn option(&mut self, files: &mut Vec<String>) -> Parsed<Option<Opt<'a>>> {
         loop {
             let mut ahead = self.tokens;
             let Some(word) = ahead.word()? else { return Ok(None) };
@@ -60,7 +62,7 @@ impl<'a> Parser<'a> {
                     None => (word, None),
                 }));
             }
-            once(file, self.file_name()?, "the file")?;
+            files.push(self.file_name()?);
         }
     }
 
@@ -69,7 +71,10 @@ impl<'a> Parser<'a> {
         let Tokens::Line(line) = self.tokens else { return self.word("a file") };
         let text = line.trim_ascii_start();
         let end = text.find(" --").unwrap_or(text.len());
-        if scanner::quoted(text).is_some() && text[end..].contains(['\'', '"']) {
+        let ends_word = |after: Option<&str>| after.is_some_and(|it| it.starts_with(' '));
+        if scanner::quoted(text)
+            .is_some_and(|(_, after)| ends_word(after) || text[end..].contains(['\'', '"']))
+        {
             return self.word("a file");
         }
         self.tokens = Tokens::Line(&text[end..]);
@@ -85,9 +90,11 @@ impl<'a> Parser<'a> {
         value.map(str::to_owned).ok_or_else(|| format!("'{name}' needs a value"))
     }
 
-    fn needed(&self, file: Option<String>) -> Parsed<String> {
-        let file = file.filter(|file| !file.is_empty());
-        file.ok_or_else(|| format!("'{}' needs a file; '-' is a pipe", self.name))
+    fn needed(&self, files: Vec<String>) -> Parsed<Vec<String>> {
+        if files.is_empty() || files.iter().any(String::is_empty) {
+            return Err(format!("'{}' needs a file; '-' is a pipe", self.name));
+        }
+        Ok(files)
     }
 }
 
@@ -112,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_file_may_have_spaces_and_options_around_it() {
-        let file = |file: &str| Import { file: file.into(), ..Import::default() };
+        let file = |file: &str| Import { files: vec![file.into()], ..Import::default() };
         for (line, expected) in [
             ("import my films.csv", "my films.csv"),
             ("import \"my films.csv\"", "my films.csv"),
@@ -125,6 +132,14 @@ mod tests {
             assert_eq!(import(&format!("{line} --dry-run")), expected, "{line}");
             assert_eq!(import(&line.replacen("import", "import --dry-run", 1)), expected, "{line}");
         }
+    }
+
+    #[test]
+    fn an_import_may_have_several_files() {
+        assert_eq!(
+            import("import 'a b.csv' \"c.csv\" --sort d e").files,
+            ["a b.csv", "c.csv", "d e"]
+        );
     }
 
     #[test]
@@ -144,7 +159,7 @@ mod tests {
         options.csv.types = types.map(|(name, kind)| (name.into(), kind)).into();
         (options.skip, options.on_conflict) = (7, OnConflict::Merge);
         (options.features, options.stop_on_error) = (true, true);
-        assert_eq!(all, Import { file: "a.txt".into(), options, dry_run: false });
+        assert_eq!(all, Import { files: vec!["a.txt".into()], options, dry_run: false });
         assert!(import("import a --keep-metadata --on-conflict error").options.keep_metadata);
 
         let words = ["export", "x", "--format", "csv", "--for-spreadsheets"].map(String::from);
@@ -184,6 +199,7 @@ mod tests {
             ("import a --header-line 2 --no-header", "'--header-line' or '--no-header'"),
             ("import a --nonsense", "no option '--nonsense'"),
             ("import a --on-conflict maybe", "not 'maybe'"),
+            ("export 'a' 'b'", "given twice"),
             ("export a --dry-run", "no option"),
         ] {
             let message = crate::parse::line(line).expect_err(line).message();

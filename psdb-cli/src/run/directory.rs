@@ -73,12 +73,12 @@ impl Runner {
         match command {
             // A pipe can be read only once. An import into a missing database fails before that.
             Command::Import(_) if self.database.is_some() => true,
-            Command::Import(Import { file, options, .. }) if file == "-" => {
+            Command::Import(Import { files, options, .. }) if *files == ["-"] => {
                 self.stdin_taken || options.format != Some(FileFormat::Bson)
             }
-            Command::Import(Import { file, .. }) => {
-                std::fs::metadata(file).map_or(true, |it| it.is_file() || it.is_dir())
-            }
+            Command::Import(Import { files, .. }) => files
+                .iter()
+                .all(|file| std::fs::metadata(file).map_or(true, |it| it.is_file() || it.is_dir())),
             Command::Member(MemberChange::AddMaster { .. }) | Command::Console { .. } => false,
             Command::Member(_) | Command::Fault(_) => self.connection.dev_cluster().is_none(),
             _ => true,

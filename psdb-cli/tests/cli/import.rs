@@ -297,6 +297,39 @@ fn a_report_is_cut_to_its_table() {
     assert_eq!(read, [json!({"Region": "North", "Sales net": 5, "Sales share": 0.37})]);
 }
 
+/// Several names and patterns are one import, in a line and as arguments.
+#[test]
+fn several_files_are_one_import() {
+    let place = Place::new();
+    let (a, b) = (place.write("a.csv", "x\n17\n"), place.write("b c.csv", "x\nA1\n"));
+    let both = [json!({"x": "17"}), json!({"x": "A1"})];
+    for files in ["FOLDER/*.csv", "FOLDER/a.csv 'FOLDER/b c.csv'", "'FOLDER/b c.csv' FOLDER/a*"] {
+        assert_eq!(place.imported(files, ""), both, "{files}");
+    }
+    assert_eq!(place.imported("FOLDER/b *.csv", ""), both[1..]);
+    let ran = run(&["-o", "ndjson", "import", &a, &b, "--dry-run"], "");
+    assert_eq!(ran.objects()[0]["fields"][0]["types"], json!(["text"]), "{ran:?}");
+    assert!(ran.err.contains(&format!("{b}: column 'x' stays text")), "{}", ran.err);
+
+    for (files, reason) in [
+        ("FOLDER/*.json", "*.json'"),
+        ("FOLDER/a.csv FOLDER/none.csv", "none.csv"),
+        ("FOLDER/a.csv -", "alone"),
+    ] {
+        let ran = place.run(&format!("import {files}\ncount"));
+        assert!(ran.code != 0 && ran.err.contains(reason), "{files}: {}", ran.err);
+        assert_eq!(ran.objects().last().expect("a count")["count"], 0, "{files}");
+    }
+
+    let wrong = place.write("c.csv", "x\n18\n19,20\n");
+    let stopped = place.run("import FOLDER/*.csv --stop-on-error");
+    assert_eq!(stopped.objects()[2]["failures"][0]["file"], wrong);
+    assert!(stopped.err.contains(&format!("{wrong}:3: ")), "{}", stopped.err);
+    assert!(stopped.err.contains("*.csv' --skip 3 --stop-on-error"), "{}", stopped.err);
+    place.write("c.csv", "x\n18\n19\n");
+    assert_eq!(place.imported("'FOLDER/*.csv'", "--skip 3"), [json!({"x": "19"})]);
+}
+
 /// `--dry-run` shows fields and types, and stores nothing.
 #[test]
 fn a_dry_run_stores_nothing() {

@@ -132,7 +132,7 @@ class Client(Scope):
 
     def import_dump(self, path: Path, **options: Unpack[ImportOptions]) -> ImportReport:
         """Stores a folder or an archive of `mongodump`, each collection as a database."""
-        call = _native.Files(self._client).import_file(None, path, import_options(options))
+        call = _native.Files(self._client).import_file(None, [path], import_options(options))
         return self._run(call, imported)
 
     def backup(

@@ -29,7 +29,7 @@ from ._arguments import (
 from ._errors import AlreadyExists, InvalidArgument, InvalidValue
 from ._events import Event, WriteKind
 from ._feed import Feed
-from ._files import ExportFormat, ImportOptions, exported, import_options, imported
+from ._files import ExportFormat, ImportOptions, exported, import_options, import_paths, imported
 from ._inserts import Stream, documents_in
 from ._models import reader
 from ._names import stored_path
@@ -680,12 +680,16 @@ class Database(Generic[T]):
 
     # Files
 
-    def import_file(self, path: Path, **options: Unpack[ImportOptions]) -> ImportReport:
+    def import_file(
+        self, path: Path | Iterable[Path], **options: Unpack[ImportOptions]
+    ) -> ImportReport:
         """Stores the documents of a JSON, NDJSON, CSV, Excel or BSON file.
 
-        A refused document does not end the import, and causes a `SkippedWarning`.
+        Several paths, or a string such as "*.csv", are one import, in which each column has one
+        type. A refused document does not end the import, and causes a `SkippedWarning`.
         """
-        call = _native.Files(self._client).import_file(self.name, path, import_options(options))
+        paths = import_paths(path)
+        call = _native.Files(self._client).import_file(self.name, paths, import_options(options))
         return self._run(call, imported)
 
     def export(

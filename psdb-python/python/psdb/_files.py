@@ -1,9 +1,11 @@
-"""The options of imports, and how the reports of imports and exports are decoded."""
+"""The files and options of imports, and how the reports of imports and exports are decoded."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from os import PathLike
 from typing import Any, Literal, TypeAlias, TypedDict
 
-from ._arguments import several
+from ._arguments import Path, several
+from ._native import matching_paths
 from ._reports import ImportReport
 from ._warnings import Skipped, counted, warn
 
@@ -42,6 +44,16 @@ class ImportOptions(TypedDict, total=False):
     types: Mapping[str, Literal["text", "number", "boolean", "json"]]
 
 
+def import_paths(given: Path | Iterable[Path]) -> list[Path]:
+    """The files of an import. Only a string can be a pattern."""
+    paths: list[Path] = []
+    for name in [given] if isinstance(given, str | bytes | PathLike) else given:
+        # The native function takes no name that is not Unicode, and such a name is no pattern.
+        is_text = isinstance(name, str) and name.isprintable()
+        paths += matching_paths(str(name)) if is_text else [name]
+    return paths
+
+
 def import_options(given: ImportOptions) -> dict[str, Any]:
     """All options, as the native module reads them."""
     known = ImportOptions.__annotations__
@@ -61,7 +73,8 @@ def imported(report: ImportReport) -> ImportReport:
     """Warns if an import has refused documents."""
     for first in report["errors"][:1]:
         count = f"{report['failed']} of {report['read']} documents were not imported"
-        warn(f"{count}; line {first['line']}: {first['message']}")
+        file = f"{first['file']}, " if "file" in first else ""
+        warn(f"{count}; {file}line {first['line']}: {first['message']}")
     return report
 
 

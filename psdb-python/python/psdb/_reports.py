@@ -239,8 +239,9 @@ class UserInfo(TypedDict):
 
 
 class ImportProblem(TypedDict):
-    """A document that an import has not stored."""
+    """A document that an import has not stored. It has a `file` if the import has several."""
 
+    file: NotRequired[str]
     line: int
     message: str
 

@@ -122,7 +122,7 @@ impl Archive {
             if let Some(value) = value {
                 let document =
                     value.map_err(invalid).and_then(|value| self.converter.dumped(value));
-                return Ok(Some(FileRecord { line, document, collection }));
+                return Ok(Some(FileRecord { line, document, collection, file: 0 }));
             }
         }
         Ok(None)
@@ -189,7 +189,7 @@ impl Archive {
             return Err(damaged(reason));
         };
         let line = self.collections[collection].documents + 1;
-        Ok(Some(FileRecord { line, document: Err(invalid(reason)), collection }))
+        Ok(Some(FileRecord { line, document: Err(invalid(reason)), collection, file: 0 }))
     }
 }
 

@@ -75,7 +75,7 @@ impl BsonDocuments {
 
         self.number += 1;
         let document = value.map_err(invalid).and_then(|value| self.converter.dumped(value));
-        Some(FileRecord { line: self.number, document, collection: self.collection })
+        Some(FileRecord { line: self.number, document, collection: self.collection, file: 0 })
     }
 }
 

@@ -54,11 +54,11 @@ use header::TableStart;
 use notes::{Notes, shown};
 use range::CellRange;
 use rows::{CsvCell, CsvRow, CsvRowError, CsvRowReader, Syntax};
-use types::Survey;
 use values::{Marks, NullWords};
 
 pub use options::{CsvOptions, Header, Mark};
 pub use types::ColumnType;
+pub(crate) use types::Survey;
 pub use writer::Formula;
 pub(crate) use writer::{CsvWriter, Style, is_json_text};
 
@@ -82,6 +82,12 @@ pub(crate) struct CsvTable {
     is_exported: bool,
     /// Whether strings in quotes can be JSON strings.
     has_json_strings: bool,
+    /// Whether the user gives the types of all columns, so that no row has to be read for them.
+    is_streamed: bool,
+    /// Its position among the tables of its survey, once it is in one.
+    position: Option<usize>,
+    /// The note about a last row with sums. It follows those about the types.
+    total: Option<String>,
     notes: Notes,
 }
 
@@ -92,6 +98,12 @@ struct Column {
     key: String,
     /// `None` while it is not known.
     kind: Option<ColumnType>,
+    /// Whether the user or the name decides the type.
+    is_given: bool,
+    /// Whether a survey has seen a value in it that is not null.
+    has_values: bool,
+    /// Whether the next value is the first `_id`, which gets a note if it is a number.
+    tells_id: bool,
     /// The decimal mark, if values of the file show it.
     decimal: Option<u8>,
     /// Whether the next ambiguous number gets a note.
@@ -132,16 +144,39 @@ pub(crate) fn survey(
     has_mark: bool,
     remarks: &Remarks,
 ) -> io::Result<Surveyed> {
+    let mut documents = match open(window, options, has_mark, remarks)? {
+        Ok(documents) => documents,
+        Err(CsvRowError { line, reason }) => {
+            return Ok(Surveyed::Refused(FileRecord::new(line, Err(invalid(reason)))));
+        }
+    };
+    if !documents.table.needs_survey() {
+        return Ok(Surveyed::Ready(documents));
+    }
+
+    let mut survey = Survey::default();
+    documents.survey(&mut survey)?;
+    let mut table = documents.into_table();
+    survey.decide(&mut table);
+    Ok(Surveyed::ReadAgain(table))
+}
+
+/// Reads the header, or returns why it cannot be used. The types are not detected yet.
+pub(crate) fn open(
+    window: ReadWindow,
+    options: &CsvOptions,
+    has_mark: bool,
+    remarks: &Remarks,
+) -> io::Result<Result<CsvDocuments, CsvRowError>> {
     options.check().map_err(|reason| io::Error::new(io::ErrorKind::InvalidInput, reason))?;
-    let refused =
-        |line, reason: String| Ok(Surveyed::Refused(FileRecord::new(line, Err(invalid(reason)))));
+    let refused = |line, reason: String| Ok(Err(CsvRowError { line, reason }));
 
     // With all types given the text may be a live pipe, which has only some lines yet.
     let is_streamed = options.types.iter().any(|(name, _)| name == "*");
     let mut rows =
         CsvRowReader::new(window, Syntax { delimiter: b',', quote: None, is_strict: true });
     let dialect = Dialect::detect(&mut rows, options, is_streamed)?;
-    let mut table = CsvTable::new(&dialect, options, remarks);
+    let mut table = CsvTable { is_streamed, ..CsvTable::new(&dialect, options, remarks) };
     let Some(start) = &dialect.start else {
         if let Header::Line(line) = options.header {
             return refused(line, format!("--header-line names line {line}, which has no text"));
@@ -152,7 +187,7 @@ pub(crate) fn survey(
                 "--range names no cell with a value".into(),
             );
         }
-        return Ok(Surveyed::Ready(CsvDocuments::of(rows, table)));
+        return Ok(Ok(CsvDocuments::of(rows, table)));
     };
     for note in dialect.doubt.iter().chain(&start.notes) {
         remarks.add(note);
@@ -169,13 +204,7 @@ pub(crate) fn survey(
     table.first_line = rows.line();
     rows.syntax = table.syntax;
     rows.width = table.columns.len();
-
-    let is_open = |column: &Column| matches!(column.kind, None | Some(ColumnType::Number));
-    if table.is_exported || is_streamed || !table.columns.iter().any(is_open) {
-        return Ok(Surveyed::Ready(CsvDocuments::of(rows, table)));
-    }
-    table.detect_types(&mut rows, remarks)?;
-    Ok(Surveyed::ReadAgain(table))
+    Ok(Ok(CsvDocuments::of(rows, table)))
 }
 
 impl CsvTable {
@@ -198,6 +227,9 @@ impl CsvTable {
             rules,
             is_exported: false,
             has_json_strings: false,
+            is_streamed: false,
+            position: None,
+            total: None,
             notes: Notes::new(remarks),
         }
     }
@@ -272,27 +304,28 @@ impl CsvTable {
         row.is_empty() || (self.rules.quotes_empty_cells && is_quoted_blank())
     }
 
-    /// Reads all rows for the types of the columns. Mistakes are reported with the documents.
-    fn detect_types(&mut self, rows: &mut CsvRowReader, remarks: &Remarks) -> io::Result<()> {
-        let mut survey = Survey::new(&self.columns);
-        let mut total = None;
-        let mut footer = Footer::of(self.footer_rows);
-        while let Some(row) = footer.next_row(rows, |row| self.is_blank(row))? {
-            let Ok(row) = row else { continue };
-            let Some(first) = row.cells().find(|cell| !cell.is_missing()) else { continue };
-            // A row with too many values is refused, and its values are in the wrong columns.
-            if row.has_more_than(self.columns.len()) {
-                continue;
-            }
-            survey.add(row, &self.rules);
-            total = total_note(first.trimmed(), row.line);
-        }
+    /// Whether all rows have to be read before the first document.
+    fn needs_survey(&self) -> bool {
+        let is_open = |column: &Column| matches!(column.kind, None | Some(ColumnType::Number));
+        !self.is_exported && !self.is_streamed && self.columns.iter().any(is_open)
+    }
 
-        survey.decide(&mut self.columns, &self.rules, &mut self.notes);
-        if let Some(note) = total {
-            remarks.add(note);
+    pub(crate) fn delimiter(&self) -> u8 {
+        self.syntax.delimiter
+    }
+
+    /// Each name, with the type of the column if its values have decided it.
+    pub(crate) fn detected_types(&self) -> Vec<(String, Option<ColumnType>)> {
+        let detected = |column: &Column| column.kind.filter(|_| column.has_values);
+        self.columns.iter().map(|column| (column.name.clone(), detected(column))).collect()
+    }
+
+    /// Overrules the type that was detected for the column at `position`.
+    pub(crate) fn set_detected_type(&mut self, position: usize, kind: ColumnType) {
+        let column = &mut self.columns[position];
+        if !column.is_given && !self.is_exported {
+            column.kind = Some(kind);
         }
-        Ok(())
     }
 }
 
@@ -313,12 +346,8 @@ pub(super) fn given_types(
     names: &[String],
     options: &CsvOptions,
 ) -> Result<Vec<Option<ColumnType>>, String> {
-    let unknown = options.types.iter().find(|(name, _)| name != "*" && !names.contains(name));
-    if let Some((name, _)) = unknown {
-        let listed: Vec<String> = names.iter().take(LISTED_NAMES).map(notes::escaped).collect();
-        let more = if names.len() > LISTED_NAMES { ", ..." } else { "" };
-        let (name, listed) = (shown(name), listed.join(", "));
-        return Err(format!("there is no column {name}; the columns are {listed}{more}"));
+    if !options.may_lack_columns {
+        check_named_columns(names, options)?;
     }
 
     let given = |wanted: &str| options.types.iter().find(|(column, _)| column == wanted);
@@ -329,11 +358,33 @@ pub(super) fn given_types(
     Ok(names.iter().map(kind).collect())
 }
 
+/// Returns the reason, if the user gives the type of a column that is not among `names`.
+pub(super) fn check_named_columns(names: &[String], options: &CsvOptions) -> Result<(), String> {
+    let unknown = options.types.iter().find(|(name, _)| name != "*" && !names.contains(name));
+    if let Some((name, _)) = unknown {
+        let listed: Vec<String> = names.iter().take(LISTED_NAMES).map(notes::escaped).collect();
+        let more = if names.len() > LISTED_NAMES { ", ..." } else { "" };
+        let (name, listed) = (shown(name), listed.join(", "));
+        return Err(format!("there is no column {name}; the columns are {listed}{more}"));
+    }
+    Ok(())
+}
+
 fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, String> {
     let kinds = given_types(&names, options)?;
     let column = |(name, kind): (String, Option<ColumnType>)| {
         let key = format!("{}:", serde_json::Value::from(name.as_str()));
-        Column { name, key, kind, decimal: None, is_doubtful: true, tells_marks: kind.is_none() }
+        Column {
+            tells_id: name == "_id" && !options.gives_type("_id"),
+            name,
+            key,
+            kind,
+            is_given: kind.is_some(),
+            has_values: false,
+            decimal: None,
+            is_doubtful: true,
+            tells_marks: kind.is_none(),
+        }
     };
     Ok(names.into_iter().zip(kinds).map(column).collect())
 }
@@ -360,6 +411,37 @@ impl CsvDocuments {
     fn of(rows: CsvRowReader, table: CsvTable) -> CsvDocuments {
         let footer = Footer::of(table.footer_rows);
         CsvDocuments { rows, footer, table, converter: Converter::default(), json: Vec::new() }
+    }
+
+    pub(crate) fn delimiter(&self) -> u8 {
+        self.table.delimiter()
+    }
+
+    /// Reads all rows into a survey, if the types need them. Mistakes are reported with the
+    /// documents.
+    pub(crate) fn survey(&mut self, survey: &mut Survey) -> io::Result<()> {
+        let CsvDocuments { rows, footer, table, .. } = self;
+        if !table.needs_survey() {
+            return Ok(());
+        }
+
+        table.position = Some(survey.begin(&table.columns));
+        while let Some(row) = footer.next_row(rows, |row| table.is_blank(row))? {
+            let Ok(row) = row else { continue };
+            let Some(first) = row.cells().find(|cell| !cell.is_missing()) else { continue };
+            // A row with too many values is refused, and its values are in the wrong columns.
+            if row.has_more_than(table.columns.len()) {
+                continue;
+            }
+            survey.add(row, &table.rules);
+            table.total = total_note(first.trimmed(), row.line);
+        }
+        Ok(())
+    }
+
+    /// What is known about the file, for a second reading.
+    pub(crate) fn into_table(self) -> CsvTable {
+        self.table
     }
 
     /// The next document; `None` at the end.

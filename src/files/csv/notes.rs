@@ -37,6 +37,11 @@ impl Notes {
         Notes { remarks: remarks.clone(), counts: Default::default() }
     }
 
+    /// Adds a note of which a file has at most one.
+    pub(crate) fn add_single(&self, note: String) {
+        self.remarks.add(note);
+    }
+
     /// Adds a note, unless the topic has had its share.
     pub(crate) fn add(&mut self, topic: NoteTopic, note: impl FnOnce() -> String) {
         let earlier = self.counts[topic as usize];

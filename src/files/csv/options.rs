@@ -15,6 +15,8 @@ pub struct CsvOptions {
     pub types: Vec<(String, ColumnType)>,
     /// Whether the file is said to be TSV.
     pub(crate) has_tabs: bool,
+    /// Whether the columns of `types` may be in other files of the import.
+    pub(crate) may_lack_columns: bool,
     /// The character between values.
     pub delimiter: Option<char>,
     /// The character around values.
@@ -132,6 +134,11 @@ impl CsvOptions {
             }
         }
         Ok(())
+    }
+
+    /// Whether the user says which type this column has.
+    pub(crate) fn gives_type(&self, column: &str) -> bool {
+        self.types.iter().any(|(name, _)| name == column || name == "*")
     }
 
     /// The cells that are read, by options that are checked.

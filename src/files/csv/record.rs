@@ -5,9 +5,10 @@
 
 use super::notes::{NoteTopic, Notes, escaped, shown};
 use super::rows::{CsvCell, CsvRow};
-use super::values::{NullWords, asked_boolean};
+use super::values::{NullWords, Spelling, asked_boolean};
 use super::{Column, ColumnType, CsvTable, Rules, writer};
 use crate::codec::EncodedDocument;
+use crate::files::document::id_note;
 use crate::files::document_reader::invalid;
 use crate::{Error, Limits};
 
@@ -136,6 +137,12 @@ impl Field<'_> {
         if self.is_null(text, cell.is_quoted, is_text) {
             json.extend_from_slice(b"null");
             return Ok(!is_id);
+        }
+
+        if std::mem::take(&mut self.column.tells_id)
+            && self.rules.marks.read(text, b'.').is_some_and(|it| it.spelling == Spelling::Plain)
+        {
+            self.notes.add_single(id_note(&escaped(text)));
         }
 
         let (is_written, expected) = match kind {

@@ -124,10 +124,10 @@ impl CsvRow {
 
 /// Why a row cannot be read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct CsvRowError {
+pub(crate) struct CsvRowError {
     /// The line where the quote opens.
-    pub(super) line: u64,
-    pub(super) reason: String,
+    pub(crate) line: u64,
+    pub(crate) reason: String,
 }
 
 /// Reads rows one by one.

@@ -1,4 +1,5 @@
-//! Decides the type of each column of a CSV file, from all of its values.
+//! Decides the type of each column of a CSV file, from all of its values. In a survey of several
+//! files, the columns with the same name are one.
 //!
 //! A column has one type: otherwise `02134` and `12345` of one column would be a text and a number.
 //! It has numbers if all values are plain numbers ([`values`](super::values)) or null words, and no
@@ -16,12 +17,14 @@
 //! A value such as `2,3` is as often a list, so it does not make 12345 of `12.345` in another
 //! column. Between commas, a column with decimal commas stays text, and `1,234` stays text with it.
 
+use std::collections::HashMap;
+
 use super::amounts::Units;
 use super::collisions::{Decimals, REMEMBERED_NUMBERS};
-use super::notes::{NoteTopic, Notes, escaped, shown};
+use super::notes::{NoteTopic, escaped, shown};
 use super::rows::{CsvCell, CsvRow};
 use super::values::{NullWords, Spelling, boolean, is_infinity, looks_missing, other_mark};
-use super::{Column, Rules};
+use super::{Column, CsvTable, Rules};
 
 /// A column is text, and no longer looked at, when its words outnumber its numbers by this many.
 const SETTLED_WORDS: u64 = 1_000;
@@ -55,8 +58,13 @@ impl ColumnType {
 
 /// What is known about the values of all columns.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     columns: Vec<Evidence>,
+    /// The position in `columns` of each name, and of each column of the last table.
+    by_name: HashMap<String, usize>,
+    of_table: Vec<usize>,
+    /// The number of tables that have begun.
+    tables: usize,
     /// How many more decimal numbers may be remembered.
     budget: usize,
 }
@@ -89,6 +97,8 @@ struct Evidence {
 /// A value for a note.
 #[derive(Clone, Debug)]
 struct Example {
+    /// The position of its table in the survey.
+    table: usize,
     line: u64,
     /// Shortened and escaped.
     text: String,
@@ -110,27 +120,45 @@ enum Odd {
     Ambiguous(u8),
 }
 
+impl Default for Survey {
+    fn default() -> Survey {
+        let (columns, by_name, of_table) = Default::default();
+        Survey { columns, by_name, of_table, tables: 0, budget: REMEMBERED_NUMBERS }
+    }
+}
+
 impl Survey {
-    pub(super) fn new(columns: &[Column]) -> Survey {
-        let evidence = |column: &Column| Evidence {
-            is_settled: !matches!(column.kind, None | Some(ColumnType::Number)),
-            decimals: Decimals::of(&column.name),
-            ..Evidence::default()
-        };
-        let columns = columns.iter().map(evidence).collect();
-        Survey { columns, budget: REMEMBERED_NUMBERS }
+    /// Begins the rows of another table, and returns its position.
+    pub(super) fn begin(&mut self, columns: &[Column]) -> usize {
+        self.of_table.clear();
+        for column in columns {
+            let at = *self.by_name.entry(column.name.clone()).or_insert(self.columns.len());
+            if at == self.columns.len() {
+                self.columns.push(Evidence {
+                    is_settled: !matches!(column.kind, None | Some(ColumnType::Number)),
+                    decimals: Decimals::of(&column.name),
+                    ..Evidence::default()
+                });
+            }
+            self.of_table.push(at);
+        }
+        self.tables += 1;
+        self.tables - 1
     }
 
     pub(super) fn add(&mut self, row: &CsvRow, rules: &Rules) {
-        for (evidence, cell) in self.columns.iter_mut().zip(row.cells()) {
+        for (at, cell) in self.of_table.iter().zip(row.cells()) {
+            let evidence = &mut self.columns[*at];
             if !evidence.is_settled {
-                evidence.add(cell, row.line, rules, &mut self.budget);
+                evidence.add(cell, (self.tables - 1, row.line), rules, &mut self.budget);
             }
         }
     }
 
-    /// Sets the type and the decimal mark of each column.
-    pub(super) fn decide(&self, columns: &mut [Column], rules: &Rules, notes: &mut Notes) {
+    /// Sets the type and the decimal mark of each column of a table, if it is in this survey.
+    pub(crate) fn decide(&self, table: &mut CsvTable) {
+        let Some(position) = table.position else { return };
+        let CsvTable { columns, rules, notes, total, .. } = table;
         let showing = |mark: u8| {
             let columns = self.columns.iter();
             columns.filter(move |column| column.odd.is_none() && column.decimal() == Some(mark))
@@ -153,7 +181,8 @@ impl Survey {
             _ => Some(b','),
         };
 
-        for (at, (column, evidence)) in columns.iter_mut().zip(&self.columns).enumerate() {
+        for (at, column) in columns.iter_mut().enumerate() {
+            let evidence = &self.columns[self.by_name[&column.name]];
             let of_others = of_file.filter(|_| !is_weak || !evidence.has_ambiguous(b'.'));
             column.decimal = evidence.decimal().or(of_others);
             column.is_doubtful = evidence.is_doubtful(of_others, rules.delimiter);
@@ -161,6 +190,7 @@ impl Survey {
                 continue;
             }
 
+            column.has_values = evidence.numbers + evidence.booleans + evidence.words > 0;
             let odd = evidence.first_odd(allowed, undecided.filter(|_| column.decimal.is_none()));
             column.kind = Some(match (evidence.numbers, evidence.booleans, evidence.words) {
                 (0, 1.., 0) => ColumnType::Boolean,
@@ -169,7 +199,7 @@ impl Survey {
             });
             if let Some((example, odd)) = odd {
                 let is_row_name = at == 0 && rules.has_row_names && odd == Odd::Quoted;
-                if evidence.is_mostly_numbers() && !is_row_name {
+                if example.table == position && evidence.is_mostly_numbers() && !is_row_name {
                     let note = || evidence.stays_text(&column.name, example, odd, rules);
                     notes.add(NoteTopic::StaysText, note);
                 }
@@ -183,13 +213,22 @@ impl Survey {
                 });
             }
         }
+        if let Some(note) = total.take() {
+            notes.add_single(note);
+        }
     }
 }
 
 impl Evidence {
-    fn add(&mut self, cell: CsvCell<'_>, line: u64, rules: &Rules, budget: &mut usize) {
+    fn add(
+        &mut self,
+        cell: CsvCell<'_>,
+        (table, line): (usize, u64),
+        rules: &Rules,
+        budget: &mut usize,
+    ) {
         let text = cell.text.trim_ascii();
-        let example = || Example { line, text: escaped(text) };
+        let example = || Example { table, line, text: escaped(text) };
         if text.is_empty() {
             return;
         }
@@ -287,7 +326,7 @@ impl Evidence {
     }
 
     fn stays_text(&self, name: &str, example: &Example, odd: Odd, rules: &Rules) -> String {
-        let Example { line, text } = example;
+        let Example { line, text, .. } = example;
         let name = escaped(name);
         let as_number = |why: &str| format!("{why}; --types '{name}=number' reads numbers");
         let as_text = |why: &str| format!("{why}; --text '{name}' confirms that it is text");

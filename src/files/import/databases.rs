@@ -15,7 +15,7 @@ use crate::{Client, Code, Database, Error};
 
 /// The databases that an import writes.
 pub(super) struct ImportDatabases<'a> {
-    client: &'a Client,
+    pub(super) client: &'a Client,
     /// The database for documents that name none.
     given: Option<&'a str>,
     /// Whether nothing may be created, and no other database written.

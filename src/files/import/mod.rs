@@ -14,6 +14,7 @@
 mod arguments;
 mod databases;
 mod fields;
+mod known_types;
 mod options;
 mod report;
 mod stop;
@@ -27,14 +28,16 @@ pub use fields::FieldTypes;
 pub use options::{ImportOptions, OnConflict};
 pub use report::{FailedDocument, ImportError, ImportEvent, ImportSummary};
 
-use super::FileError;
 use super::batches::{DocumentBatch, DocumentBatches, batches};
+use super::file_sequence::{ErrorInFile, SourceFile};
 use super::input::ImportInput;
 use super::room::ImportRoom;
 use super::source::Remarks;
+use super::{FileError, matching_paths};
 use crate::Client;
 use databases::ImportDatabases;
 use fields::FieldSurvey;
+use known_types::KnownTypes;
 use report::{ImportTally, OnEvent};
 use stop::StopSignal;
 use store::{Storing, changes_existing};
@@ -88,6 +91,8 @@ pub struct Import<'a> {
 
 enum Source {
     Path(PathBuf),
+    /// Any other number of files than one.
+    Paths(Vec<PathBuf>),
     Reader(Box<dyn Read + Send>),
 }
 
@@ -95,6 +100,42 @@ impl<'a> Import<'a> {
     /// An import of a file, a named pipe, or a directory of `mongodump`.
     pub fn from_path(path: impl Into<PathBuf>) -> Import<'a> {
         Import::new(Source::Path(path.into()))
+    }
+
+    /// One import of several files, in this order. A column of their tables has one type in all.
+    ///
+    /// All files are opened, and the tables are read once, before the first document is stored.
+    /// Notes, failed documents and errors name their file. A single path is
+    /// [`from_path`](Import::from_path); among several, none may be a pipe or a dump of MongoDB.
+    ///
+    /// ```
+    /// use psdb::files::Import;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # let folder = tempfile::tempdir()?;
+    /// # std::env::set_current_dir(folder.path())?;
+    /// std::fs::write("jan.csv", "sku,amount\n17,5\n")?;
+    /// std::fs::write("feb.csv", "sku,amount\nA1,6\n")?;
+    /// let summary = Import::from_paths(["jan.csv", "feb.csv"]).dry_run().await?;
+    /// assert_eq!(summary.fields[0].types, [("text", 2)]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn from_paths(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Import<'a> {
+        match <[PathBuf; 1]>::try_from(paths.into_iter().map(Into::into).collect::<Vec<_>>()) {
+            Ok([only]) => Import::from_path(only),
+            Err(paths) => Import::new(Source::Paths(paths)),
+        }
+    }
+
+    /// One import of the files that [`matching_paths`] finds for a pattern, such as `*.csv`.
+    ///
+    /// # Errors
+    ///
+    /// [`FileError::Open`] if no file matches.
+    pub fn from_pattern(pattern: &str) -> Result<Import<'a>, FileError> {
+        matching_paths(pattern).map(Import::from_paths)
     }
 
     /// An import of what `reader` returns. If it is slow, its documents are stored every second.
@@ -164,7 +205,7 @@ impl<'a> Import<'a> {
         let Import { source, options, on_event, mut stop, only_documents, room } = self;
         let mut report = ImportTally::new(on_event);
         let work = async {
-            let (input, options) = stop.or(source.open(&options)).await?;
+            let (input, options) = stop.or(source.open(&options, &mut report)).await?;
             if let Some(database) = database.filter(|_| !matches!(input, ImportInput::Folder(_))) {
                 // With an empty file nothing else would report a missing database.
                 stop.or(client.get_database(database)).await?;
@@ -203,9 +244,11 @@ impl<'a> Import<'a> {
         let mut report = ImportTally::new(on_event);
         let mut survey = FieldSurvey::default();
         let work = async {
-            let (input, options) = stop.or(source.open(&options)).await?;
+            let (input, options) = stop.or(source.open(&options, &mut report)).await?;
             let mut reader = Reader::start(input, options, room, &mut report);
+            let mut known = KnownTypes::default();
             while let Some(batch) = stop.or(reader.next(&mut report)).await? {
+                known.compare(&batch, &mut report);
                 batch.documents.iter().for_each(|document| survey.add(document));
                 report.count_read(batch);
             }
@@ -227,6 +270,7 @@ async fn store_all(
 ) -> Result<(), FileError> {
     let mut ahead: Option<Storing> = None;
     let mut ended = Ok(());
+    let mut known: Option<KnownTypes> = None;
     loop {
         let mut current = match ahead.take() {
             Some(ahead) => ahead,
@@ -234,6 +278,13 @@ async fn store_all(
                 std::mem::replace(&mut ended, Ok(()))?;
                 let Some(mut batch) = stop.or(reader.next(report)).await? else { return Ok(()) };
                 let database = stop.or(databases.of(&mut batch, report)).await?;
+                if known.is_none() && report.summary.collections == 1 {
+                    let sample = KnownTypes::of(databases.client, database.name());
+                    known = Some(stop.or(async { Ok::<_, FileError>(sample.await) }).await?);
+                }
+                if let Some(known) = &mut known {
+                    known.compare(&batch, report);
+                }
                 Storing::begin(database, (batch, None), options, report)
             }
         };
@@ -249,6 +300,9 @@ async fn store_all(
                     keys.is_some()
                 };
                 let next = reader.batches.next_if_ready(is_apart);
+                if let (Some(known), Some(next)) = (&mut known, &next) {
+                    known.compare(next, report);
+                }
                 let database = current.database.clone();
                 ahead = next.map(|batch| Storing::begin(database, (batch, keys), options, report));
             }
@@ -269,10 +323,24 @@ impl Source {
     async fn open(
         self,
         options: &ImportOptions,
+        report: &mut ImportTally<'_>,
     ) -> Result<(ImportInput, ImportOptions), FileError> {
         let path = match self {
             Source::Reader(reader) => {
                 return Ok((ImportInput::Pipe(reader), options.checked(None)?));
+            }
+            Source::Paths(paths) if paths.is_empty() => {
+                return Err(FileError::Options("an import needs at least one file".into()));
+            }
+            Source::Paths(paths) => {
+                report.files.clone_from(&paths);
+                let mut files = Vec::with_capacity(paths.len());
+                for (position, path) in paths.into_iter().enumerate() {
+                    let checked = options.checked(Some(&path));
+                    let options = checked.inspect_err(|_| report.fatal_file = Some(position))?;
+                    files.push(SourceFile { path, options });
+                }
+                return Ok((ImportInput::Files(files), options.clone()));
             }
             Source::Path(path) => path,
         };
@@ -318,7 +386,16 @@ impl Reader {
         for text in self.remarks.take() {
             report.send(ImportEvent::Note { database: None, text });
         }
-        batch.transpose().map_err(|error| error.downcast().unwrap_or_else(FileError::Read))
+        batch.transpose().map_err(|error| {
+            let error = match error.downcast() {
+                Ok(ErrorInFile { file, error }) => {
+                    report.fatal_file = Some(file);
+                    error
+                }
+                Err(error) => error,
+            };
+            error.downcast().unwrap_or_else(FileError::Read)
+        })
     }
 }
 

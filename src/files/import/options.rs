@@ -29,7 +29,8 @@ pub struct ImportOptions {
     /// Store the documents in the order of their ids, which is faster for many random ids. It reads
     /// the whole source first, and needs space for it in the temporary directory.
     pub sort: bool,
-    /// The number of documents at the beginning that are left out, failed ones included.
+    /// The number of documents at the beginning that are left out, failed ones included. With
+    /// several files, it counts through all of them.
     pub skip: u64,
     /// What becomes of a document whose `_id` is stored already.
     pub on_conflict: OnConflict,
@@ -86,6 +87,7 @@ impl ImportOptions {
         let CsvOptions {
             types,
             has_tabs: _,
+            may_lack_columns: _,
             delimiter,
             quote,
             header,
@@ -179,6 +181,10 @@ impl ImportOptions {
 
         let csv = CsvOptions { has_tabs: format == Some(FileFormat::Tsv), ..self.csv.clone() };
         Ok(ImportOptions { format, csv, ..self.clone() })
+    }
+
+    pub(in crate::files) fn is_csv(&self) -> bool {
+        matches!(self.format, Some(FileFormat::Csv | FileFormat::Tsv))
     }
 
     /// The encoding that the user has named, or a text that says that there is no such encoding.

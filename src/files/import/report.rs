@@ -1,5 +1,7 @@
 //! Counts the stored and the failed documents of an import, and tells the caller about them.
 
+use std::path::{Path, PathBuf};
+
 use super::store::StoreOutcome;
 use super::{FieldTypes, ImportOptions, OnConflict};
 use crate::files::FileError;
@@ -27,7 +29,7 @@ pub enum ImportEvent {
     Note {
         /// The database that it is about; `None` if it is about the source.
         database: Option<String>,
-        /// The text for the user.
+        /// The text for the user. If the import has several files, it begins with the name of one.
         text: String,
     },
     /// An index of a dump deletes old documents in MongoDB. The import does not switch that on,
@@ -46,6 +48,8 @@ pub enum ImportEvent {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FailedDocument {
+    /// Its file, if the import has several.
+    pub file: Option<PathBuf>,
     /// The line where it begins, from 1. In BSON, its number in its collection.
     pub line: u64,
     /// Its database, if the source has several collections.
@@ -104,11 +108,13 @@ pub struct ImportSummary {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, thiserror::Error)]
-#[error("{cause}{}", self.advice())]
+#[error("{}{cause}{}", self.place(), self.advice())]
 #[non_exhaustive]
 pub struct ImportError {
     /// Why it has ended.
     pub cause: FileError,
+    /// The file that the cause is about, if the import has several.
+    pub file: Option<Box<Path>>,
     /// What it has done until then.
     pub summary: Box<ImportSummary>,
     /// How many of the documents that `resume` does not skip may be stored already.
@@ -129,6 +135,10 @@ impl ImportSummary {
 }
 
 impl ImportError {
+    fn place(&self) -> String {
+        self.file.as_ref().map(|file| format!("{}: ", file.display())).unwrap_or_default()
+    }
+
     fn advice(&self) -> String {
         let (imported, uncertain) = (self.summary.imported(), self.uncertain);
         if imported + uncertain == 0 {
@@ -153,6 +163,10 @@ pub(super) type OnEvent<'a> = Box<dyn FnMut(ImportEvent) + Send + 'a>;
 pub(super) struct ImportTally<'a> {
     on_event: OnEvent<'a>,
     pub(super) summary: ImportSummary,
+    /// The files, if the import has several.
+    pub(super) files: Vec<PathBuf>,
+    /// The position of the first one that has ended the import.
+    pub(super) fatal_file: Option<usize>,
     /// The documents at the beginning that another run has to skip.
     done: u64,
     /// How many documents after those may be stored.
@@ -171,6 +185,8 @@ impl<'a> ImportTally<'a> {
         ImportTally {
             on_event,
             summary,
+            files: Vec::new(),
+            fatal_file: None,
             done: 0,
             uncertain: 0,
             under_way: 0,
@@ -183,11 +199,17 @@ impl<'a> ImportTally<'a> {
         (self.on_event)(event);
     }
 
+    /// The file at this position, if the import has several.
+    pub(super) fn file(&self, position: usize) -> Option<PathBuf> {
+        self.files.get(position).cloned()
+    }
+
     /// Counts a batch of a dry run.
     pub(super) fn count_read(&mut self, batch: DocumentBatch) {
         self.summary.read += batch.documents.len() as u64;
-        for UnreadableDocument { line, error, .. } in batch.refused {
-            self.fail(FailedDocument { line, database: None, error, is_fatal: false });
+        for UnreadableDocument { file, line, error, .. } in batch.refused {
+            let file = self.file(file);
+            self.fail(FailedDocument { file, line, database: None, error, is_fatal: false });
         }
         self.send(ImportEvent::Read(self.summary.read));
     }
@@ -221,7 +243,7 @@ impl<'a> ImportTally<'a> {
         let mut sent = 0;
         let last_stored = results.iter().rposition(Result::is_ok);
         let last = batch.numbers.len();
-        for (position, (line, result, was_sent)) in in_order(batch, results).enumerate() {
+        for (position, ((file, line), result, was_sent)) in in_order(batch, results).enumerate() {
             let has_ended = self.has_ended;
             match result {
                 Ok(stored) => {
@@ -245,9 +267,10 @@ impl<'a> ImportTally<'a> {
                     let is_fatal = stops && fatal.is_none();
                     if is_fatal {
                         fatal = Some(FileError::Document { line, error: error.clone() });
+                        self.fatal_file.get_or_insert(file);
                     }
-                    let database = database.map(str::to_owned);
-                    self.fail(FailedDocument { line, database, error, is_fatal });
+                    let (file, database) = (self.file(file), database.map(str::to_owned));
+                    self.fail(FailedDocument { file, line, database, error, is_fatal });
                 }
             }
             sent += usize::from(was_sent);
@@ -274,6 +297,7 @@ impl<'a> ImportTally<'a> {
         ended: Result<(), FileError>,
         options: ImportOptions,
     ) -> Result<ImportSummary, ImportError> {
+        let file = self.fatal_file.and_then(|file| self.file(file)).map(Box::from);
         let ImportTally { summary, done, uncertain, under_way, passed, .. } = self;
         let uncertain = uncertain + under_way;
         let Err(cause) = ended else { return Ok(summary) };
@@ -283,27 +307,27 @@ impl<'a> ImportTally<'a> {
         if uncertain > 0 && resume.on_conflict == OnConflict::Error && !resume.keep_metadata {
             resume.on_conflict = OnConflict::Skip;
         }
-        Err(ImportError { cause, summary: Box::new(summary), uncertain, passed, resume })
+        Err(ImportError { cause, file, summary: Box::new(summary), uncertain, passed, resume })
     }
 }
 
-/// The line and the result of each document of a batch in the order of the source, and whether it
-/// was sent to the database.
+/// The file, the line and the result of each document of a batch in the order of the source, and
+/// whether it was sent to the database.
 fn in_order(
     batch: DocumentBatch,
     results: Vec<Result<StoreOutcome, Error>>,
-) -> impl Iterator<Item = (u64, Result<StoreOutcome, Error>, bool)> {
+) -> impl Iterator<Item = ((usize, u64), Result<StoreOutcome, Error>, bool)> {
     let mut refused = batch.refused.into_iter().peekable();
-    let mut sent = batch.numbers.into_iter().zip(results);
+    let mut sent = batch.files.into_iter().zip(batch.numbers).zip(results);
     let mut position = 0;
     std::iter::from_fn(move || {
-        if let Some(UnreadableDocument { line, error, .. }) =
+        if let Some(UnreadableDocument { file, line, error, .. }) =
             refused.next_if(|it| it.position <= position)
         {
-            return Some((line, Err(error), false));
+            return Some(((file, line), Err(error), false));
         }
         position += 1;
-        sent.next().map(|(line, result)| (line, result, true))
+        sent.next().map(|(place, result)| (place, result, true))
     })
 }
 

@@ -24,11 +24,13 @@ use std::io::{self, Read, Seek};
 use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use tokio::sync::OwnedSemaphorePermit;
+
 use super::FileError;
-use super::csv::CsvOptions;
+use super::csv::{ColumnType, CsvOptions};
 use super::document::Converter;
 use super::document_reader::FileRecord;
-use super::room::{ImportRoom, MAX_COPY_BYTES, WORKBOOK_BYTES};
+use super::room::{ImportRoom, MAX_COPY_BYTES, Seekable, WORKBOOK_BYTES};
 use super::source::Remarks;
 use sheet::Sheet;
 use table::SheetTable;
@@ -70,12 +72,23 @@ impl SheetReader {
         SheetDocuments { groups: Some(groups), current: Vec::new().into_iter() }
     }
 
-    fn read(
-        mut self,
+    /// Looks at all rows, and returns each name with the type that most of its values have.
+    pub(crate) fn column_types(
+        &self,
         bytes: Box<dyn Read + Send>,
         file: Option<File>,
-        sender: &SyncSender<Group>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Vec<(String, Option<ColumnType>)>> {
+        let (mut sheet, _held) = self.open(bytes, file)?;
+        let table = SheetTable::survey(&mut sheet, &self.options, &self.remarks)?;
+        Ok(table.map(|table| table.detected_types()).unwrap_or_default())
+    }
+
+    /// Returns the sheet, and its share of the memory for workbooks.
+    fn open(
+        &self,
+        bytes: Box<dyn Read + Send>,
+        file: Option<File>,
+    ) -> io::Result<(Sheet<Box<dyn Seekable>>, OwnedSemaphorePermit)> {
         let file = self.room.seekable(bytes, file, *MAGIC)?.ok_or_else(|| {
             refusal(format!(
                 "it has more than {} MiB; save it as a file first",
@@ -83,9 +96,18 @@ impl SheetReader {
             ))
         })?;
         let mut file = repair::repaired(file, &self.room)?;
-        let _held = self.room.for_workbook(check::check(&mut file, WORKBOOK_BYTES)?)?;
+        let held = self.room.for_workbook(check::check(&mut file, WORKBOOK_BYTES)?)?;
         file.rewind()?;
-        let mut sheet = Sheet::open(file, self.sheet.as_deref(), &self.remarks)?;
+        Ok((Sheet::open(file, self.sheet.as_deref(), &self.remarks)?, held))
+    }
+
+    fn read(
+        mut self,
+        bytes: Box<dyn Read + Send>,
+        file: Option<File>,
+        sender: &SyncSender<Group>,
+    ) -> io::Result<()> {
+        let (mut sheet, _held) = self.open(bytes, file)?;
         let Some(mut table) = SheetTable::survey(&mut sheet, &self.options, &self.remarks)? else {
             return Ok(());
         };

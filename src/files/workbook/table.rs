@@ -16,6 +16,7 @@ use crate::files::csv::names::{column_names, joined};
 use crate::files::csv::notes::{NoteTopic, Notes, escaped, shown};
 use crate::files::csv::values::{Marks, NullWords, Spelling, asked_boolean};
 use crate::files::csv::{ColumnType, CsvOptions, Header, given_types, total_note};
+use crate::files::document::id_note;
 use crate::files::document_reader::{invalid, too_large};
 use crate::files::source::Remarks;
 use crate::{Error, Value};
@@ -49,6 +50,7 @@ struct Column {
     others: Tally,
     /// The latter for each of [`SORTS`].
     sorts: [Tally; SORTS.len()],
+    booleans: u64,
     /// The texts that look like numbers, and whether one would change as a number, as `02134`.
     numerals: Tally,
     has_codes: bool,
@@ -122,6 +124,11 @@ impl SheetTable {
         let columns = table.columns.iter_mut().skip(first_column);
         for (column, (name, kind)) in columns.zip(names.into_iter().zip(kinds)) {
             (column.name, column.kind) = (name, kind);
+            let numbers = &column.sorts[0];
+            if column.name == "_id" && numbers.count > column.booleans && !options.gives_type("_id")
+            {
+                remarks.add(id_note(&numbers.text));
+            }
             if let (None, Some(note)) =
                 (kind, column.note(table.marks).or_else(|| column.note_on_sorts()))
             {
@@ -132,6 +139,12 @@ impl SheetTable {
             remarks.add(note);
         }
         Ok(Some(table))
+    }
+
+    /// Each name, with the type that most of its values have, unless the user gives one.
+    pub(super) fn detected_types(&self) -> Vec<(String, Option<ColumnType>)> {
+        let named = self.columns.iter().filter(|column| !column.name.is_empty());
+        named.map(|column| (column.name.clone(), column.detected_type())).collect()
     }
 
     /// Counts the cells of a row.
@@ -160,6 +173,7 @@ impl SheetTable {
                 }
                 SheetCell::Number(_) | SheetCell::Boolean(_) | SheetCell::Time(_) => {
                     column.others.add(row, at);
+                    column.booleans += u64::from(matches!(cell, SheetCell::Boolean(_)));
                     column.sorts[sort(cell)].add(row, at);
                 }
             }
@@ -294,6 +308,20 @@ impl Tally {
 }
 
 impl Column {
+    fn detected_type(&self) -> Option<ColumnType> {
+        let amounts = if self.amounts.decimal().is_some() { self.texts.count } else { 0 };
+        let numbers = self.sorts[0].count - self.booleans + amounts;
+        // Dates and times are stored as text.
+        let texts = self.texts.count + self.others.count - numbers - self.booleans;
+        let counted = [
+            (self.booleans, ColumnType::Boolean),
+            (numbers, ColumnType::Number),
+            (texts, ColumnType::Text),
+        ];
+        let (count, kind) = counted.into_iter().max_by_key(|(count, _)| *count)?;
+        (count > 0 && self.kind.is_none()).then_some(kind)
+    }
+
     /// The note about a column with text beside other values, or with numbers or dates as text.
     fn note(&self, marks: Marks) -> Option<String> {
         if self.amounts.decimal().is_some() {

@@ -356,6 +356,29 @@ async fn a_sheet_that_is_no_table_is_not_an_error_of_reading() {
     assert!(matches!(cause(zip(&[("a.csv".into(), String::new())])).await, FileError::Read(_)));
 }
 
+#[tokio::test]
+async fn a_column_has_one_type_in_workbooks_and_csv() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let files = [
+        ("a.xlsx", one_sheet(cells("sku|n|code\n17|1|5"))),
+        ("b.xlsx", one_sheet(cells("n|sku\n2|A1"))),
+        ("c.csv", b"sku,n,code\n18,3,x\n".to_vec()),
+    ];
+    let paths = files.map(|(name, bytes)| {
+        std::fs::write(folder.path().join(name), bytes).expect("a file");
+        folder.path().join(name)
+    });
+    let fields = Import::from_paths(paths).dry_run().await.expect("readable").fields;
+    let types: Vec<_> = fields.into_iter().map(|field| field.types).collect();
+    assert_eq!(types, [[("text", 3)], [("integer", 3)], [("text", 2)]]);
+}
+
+#[test]
+fn a_number_as_an_id_is_told() {
+    let note = ["7 is stored as '7'"];
+    assert_read(cells("_id|n\n7|1"), CsvOptions::default(), &[r#"{"n": 1}"#], &note);
+}
+
 #[test]
 fn merged_and_distant_cells_cost_only_their_values() {
     let rows = cells("kind|n\nfruit|1\n|2\n|3\n|4\nrest|<c r=\"XFD6\"><v>5</v></c>");

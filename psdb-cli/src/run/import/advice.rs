@@ -31,12 +31,12 @@ pub(super) fn how_to_go_on(import: &Import, error: &ImportError) -> String {
     };
     // A corrected document may have another place in the sorted order.
     let condition = if resume.sort { ", if the file is unchanged" } else { "" };
-    format!("{stored}{run}{later}{maybe}. To go on{condition}: {}", command(&import.file, resume))
+    format!("{stored}{run}{later}{maybe}. To go on{condition}: {}", command(&import.files, resume))
 }
 
-fn command(file: &str, options: &ImportOptions) -> String {
+fn command(files: &[String], options: &ImportOptions) -> String {
     let arguments = options.to_arguments();
-    let words = ["import", file].into_iter().chain(arguments.iter().map(String::as_str));
+    let words = ["import"].into_iter().chain(files.iter().chain(&arguments).map(String::as_str));
     words.map(quoted).collect::<Vec<_>>().join(" ")
 }
 
@@ -62,7 +62,7 @@ mod tests {
 
     /// Together, they have every option of `import`.
     const COMMANDS: [&str; 7] = [
-        "import a.xlsx --header-rows 2 --skip-footer 3 --range B3:F20 --amounts",
+        "import 'a b.xlsx' '*.xlsx' --header-rows 2 --skip-footer 3 --range B3:F20 --amounts",
         "import a.csv --delimiter tab --quote \"'\" --header-line 3 --null '-,n. a.' --decimal ,",
         "import a.csv --delimiter ; --quote none --no-header --null '' --thousands space",
         "import a --path 'my data.items' --keep-extended-json --nan-as-text --sheet 'Q1 2026'",
@@ -91,7 +91,7 @@ mod tests {
     fn our_shell_reads_the_same_options() {
         for line in COMMANDS {
             let given = import(parse::line(&line.replace('$', "")).expect(line));
-            let printed = command(&given.file, &given.options);
+            let printed = command(&given.files, &given.options);
             assert_eq!(import(parse::line(&printed).expect(&printed)), given, "{printed}");
         }
     }
@@ -101,7 +101,7 @@ mod tests {
     fn a_system_shell_reads_the_same_options() {
         for line in COMMANDS {
             let given = import(parse::line(line).expect(line));
-            let script = format!("printf '%s\\n' {}", command(&given.file, &given.options));
+            let script = format!("printf '%s\\n' {}", command(&given.files, &given.options));
             let ran = std::process::Command::new("sh").args(["-c", &script]).output().expect("sh");
             let words: Vec<_> =
                 String::from_utf8_lossy(&ran.stdout).lines().map(String::from).collect();

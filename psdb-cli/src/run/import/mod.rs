@@ -1,4 +1,4 @@
-//! `import`: stores the documents of a file, and reports what happens.
+//! `import`: stores the documents of files, and reports what happens.
 //!
 //! With `-v` it prints `imported N` when the first N documents that did not fail are durable. When
 //! an import ends early, also after a signal, it says how many are stored, and prints the command
@@ -8,7 +8,10 @@
 
 mod advice;
 mod fields;
+mod names;
 mod report;
+
+use std::path::{Path, PathBuf};
 
 use psdb::files::{self, FileError, FileFormat};
 
@@ -21,15 +24,18 @@ use report::ImportFailures;
 
 impl Runner {
     pub(super) async fn import(&mut self, import: &Import) -> Done {
-        let Import { file, options, dry_run } = import;
+        let import = &Import { files: names::separated(&import.files), ..import.clone() };
+        let Import { files, options, dry_run } = import;
         // Only a dump names its own databases. A pipe would have to be read to find that out.
-        if file == "-" && !dry_run && options.format != Some(FileFormat::Bson) {
+        if *files == ["-"] && !dry_run && options.format != Some(FileFormat::Bson) {
             self.current()?;
         }
-        let source = self.source(file)?.options(options.clone());
+        let paths = names::paths(files)?;
+        let source = self.source(&paths)?.options(options.clone());
         let client = self.client();
 
-        let mut report = ImportFailures::new(import, &mut self.output, self.location.as_deref());
+        let mut report =
+            ImportFailures::new(import, &paths, &mut self.output, self.location.as_deref());
         let source = source.on_event(|event| report.show(event));
         let _until_answered = (!dry_run).then(TerminationDelay::begin);
         let ended = if *dry_run {
@@ -51,13 +57,15 @@ impl Runner {
         report.answer(ended)
     }
 
-    fn source<'a>(&self, file: &str) -> Result<files::Import<'a>, Failure> {
-        match file {
-            "-" if self.stdin_taken => Err(Failure::usage(
+    fn source<'a>(&self, paths: &[PathBuf]) -> Result<files::Import<'a>, Failure> {
+        if paths != [Path::new("-")] {
+            Ok(files::Import::from_paths(paths))
+        } else if self.stdin_taken {
+            Err(Failure::usage(
                 "'import -' cannot read standard input here, because the commands come from it",
-            )),
-            "-" => Ok(files::Import::from_reader(std::io::stdin())),
-            path => Ok(files::Import::from_path(path)),
+            ))
+        } else {
+            Ok(files::Import::from_reader(std::io::stdin()))
         }
     }
 }

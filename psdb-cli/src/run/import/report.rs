@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
 
 use psdb::Error;
 use psdb::files::{FailedDocument, FileError, ImportError, ImportEvent, ImportSummary, OnConflict};
@@ -22,11 +23,13 @@ const MAX_SHOWN_FAILURES: u64 = 10;
 /// The failures of an import so far.
 pub(super) struct ImportFailures<'a> {
     import: &'a Import,
+    /// The name of the only file. With several, each event and error has its own.
+    only_file: Option<String>,
     output: &'a mut Output,
     /// The option with which another `psdb` opens the same databases, if one can.
     location: Option<&'a str>,
-    /// The number of failures of each kind, and the line of the first one.
-    kinds: HashMap<String, (u64, u64)>,
+    /// The number of failures of each kind, and the file and the line of the first one.
+    kinds: HashMap<String, (u64, (String, u64))>,
     /// The first failed lines, at most [`MAX_LISTED_FAILURES`].
     listed: Vec<Json>,
     /// The failure that decides the exit code: the first, or the one that stopped the import.
@@ -37,12 +40,15 @@ pub(super) struct ImportFailures<'a> {
 impl<'a> ImportFailures<'a> {
     pub(super) fn new(
         import: &'a Import,
+        paths: &[PathBuf],
         output: &'a mut Output,
         location: Option<&'a str>,
     ) -> ImportFailures<'a> {
         let (kinds, listed) = (HashMap::new(), Vec::new());
+        let only_file = if let [only] = paths { Some(only.display().to_string()) } else { None };
         ImportFailures {
             import,
+            only_file,
             output,
             location,
             kinds,
@@ -53,7 +59,8 @@ impl<'a> ImportFailures<'a> {
     }
 
     pub(super) fn show(&mut self, event: ImportEvent) {
-        let (file, output) = (&self.import.file, &mut *self.output);
+        let file = self.only_file.as_ref().map(|file| format!("{file}: ")).unwrap_or_default();
+        let output = &mut *self.output;
         match event {
             ImportEvent::Imported(count) => {
                 output.detail(&format!("imported {count}"));
@@ -67,9 +74,9 @@ impl<'a> ImportFailures<'a> {
                 output.progress("building the index, and looking for duplicates");
             }
             ImportEvent::Failed(document) => self.failed(document),
-            ImportEvent::Note { database: None, text } => output.note(&format!("{file}: {text}")),
+            ImportEvent::Note { database: None, text } => output.note(&format!("{file}{text}")),
             ImportEvent::Note { database: Some(database), text } => {
-                output.note(&format!("{file}: {database}: {text}"));
+                output.note(&format!("{file}{database}: {text}"));
             }
             ImportEvent::Expiry { database, index, command } => {
                 let how = match self.location {
@@ -77,7 +84,7 @@ impl<'a> ImportFailures<'a> {
                     None => format!(", after 'use {database}':"),
                 };
                 output.note(&format!(
-                    "{file}: {database}: the index '{index}' deletes no documents here; this \
+                    "{file}{database}: the index '{index}' deletes no documents here; this \
                      switches expiry on{how} {command}"
                 ));
             }
@@ -86,15 +93,16 @@ impl<'a> ImportFailures<'a> {
     }
 
     fn failed(&mut self, document: FailedDocument) {
-        let FailedDocument { line, database, error, is_fatal, .. } = document;
+        let FailedDocument { file, line, database, error, is_fatal, .. } = document;
+        let name = self.name_of(file.as_deref());
         let failure = Failure::from(error).of_write();
 
         // An error that stops the import is the same for all its documents, so it is reported once.
         // With `--stop-on-error`, the other documents of the batch fail for reasons of their own.
         let is_repeated = self.is_stopped && !self.import.options.stop_on_error;
-        if !is_repeated && self.is_shown(&failure, line) {
+        if !is_repeated && self.is_shown(&failure, &name, line) {
             let within = database.as_ref().map(|name| format!(": {name}")).unwrap_or_default();
-            self.output.error_text(Some(&format!("{}{within}:{line}", self.import.file)), &failure);
+            self.output.error_text(Some(&format!("{name}{within}:{line}")), &failure);
         }
         if self.listed.len() < MAX_LISTED_FAILURES {
             let (code, reason) = failure.code_and_reason();
@@ -104,6 +112,7 @@ impl<'a> ImportFailures<'a> {
                 ("message", Json::text(failure.message())),
                 ("reason", Json::text(reason)),
             ];
+            fields.extend(file.map(|_| ("file", Json::text(name))));
             fields.extend(database.map(|name| ("database", Json::text(name))));
             fields.extend(failure.details());
             self.listed.push(Json::Object(fields));
@@ -114,8 +123,14 @@ impl<'a> ImportFailures<'a> {
         self.is_stopped |= is_fatal;
     }
 
+    /// The name of `file`, which is given if the import has several.
+    fn name_of(&self, file: Option<&Path>) -> String {
+        let name = file.map(|file| file.display().to_string()).or_else(|| self.only_file.clone());
+        name.unwrap_or_else(|| self.import.files.join(" "))
+    }
+
     /// Counts a failure, and returns whether it is one of the first of its kind.
-    fn is_shown(&mut self, failure: &Failure, line: u64) -> bool {
+    fn is_shown(&mut self, failure: &Failure, file: &str, line: u64) -> bool {
         let kind = match failure {
             Failure::Database { error: Error::UniqueViolation { index, .. }, .. } => {
                 format!("index {index}")
@@ -125,20 +140,20 @@ impl<'a> ImportFailures<'a> {
             }
             _ => kind(&failure.message()),
         };
-        let (count, _) = self.kinds.entry(kind).or_insert((0, line));
+        let (count, _) = self.kinds.entry(kind).or_insert_with(|| (0, (file.into(), line)));
         *count += 1;
         *count <= MAX_SHOWN_FAILURES
     }
 
     /// Writes how many failures were only counted.
     fn count_others(&mut self) {
-        let mut others: Vec<(u64, u64)> = self.kinds.values().copied().collect();
+        let mut others: Vec<_> = self.kinds.values().cloned().collect();
         others.retain(|(count, _)| *count > MAX_SHOWN_FAILURES);
-        others.sort_unstable_by_key(|(_, line)| *line);
-        for (count, line) in others {
+        others.sort_unstable_by(|(_, a), (_, b)| a.cmp(b));
+        for (count, (file, line)) in others {
             let more = counted(count - MAX_SHOWN_FAILURES, "more documents");
             let text = format!("{more} failed for the same reason as line {line}");
-            self.output.error_text(Some(&self.import.file), &Failure::usage(text));
+            self.output.error_text(Some(&file), &Failure::usage(text));
         }
     }
 
@@ -150,7 +165,7 @@ impl<'a> ImportFailures<'a> {
             Err(error) => error,
         };
 
-        let file = &self.import.file;
+        let file = &self.name_of(error.file.as_deref());
         let has_begun = error.resume.skip > self.import.options.skip || error.uncertain > 0;
         let is_interrupted = matches!(error.cause, FileError::Stopped);
         let advice = (has_begun || is_interrupted).then(|| how_to_go_on(self.import, &error));
@@ -162,6 +177,9 @@ impl<'a> ImportFailures<'a> {
                 self.output.error_text(None, &failure);
                 (self.decisive, self.is_stopped) = (Some(failure), true);
                 self.summarize(&error.summary)
+            }
+            FileError::Options(reason) if error.file.is_some() => {
+                Err(Failure::usage(format!("{file}: {reason}")))
             }
             cause => Err(Failure::of_file(file, cause)),
         };

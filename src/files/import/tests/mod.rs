@@ -14,6 +14,8 @@ use super::{Import, ImportEvent, ImportOptions, ImportSummary, OnConflict};
 use crate::files::{ColumnType, FileError, FileFormat};
 use crate::{Address, Client, Cluster, Error, Outcome};
 
+mod several_files;
+
 async fn cluster() -> (Cluster, Client) {
     let cluster = Cluster::memory().await.expect("a cluster");
     let client = cluster.client();
