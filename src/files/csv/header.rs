@@ -105,7 +105,7 @@ fn below_titles(rows: &[&SampleRow], header_rows: Option<u64>, notes: &mut Vec<S
     let wanted = header_rows.unwrap_or(1) as usize;
     let mut known = 1 + usize::from(has_second_row(rows[at], &rows[at + 1..]));
     while known < wanted && touches_title(at) {
-        let ends_with_values = rows.get(at + wanted - 1).is_some_and(|last| !last.has_names());
+        let ends_with_values = rows.get(at + wanted - 1).is_some_and(|last| last.has_values());
         if !ends_with_values && !rows[at - 1].can_span() {
             break;
         }
@@ -186,6 +186,12 @@ impl SampleRow {
             matches!(shape(cell), Shape::Word | Shape::Amount) || year(cell).is_some()
         };
         self.cells.iter().all(|cell| cell.is_empty() || is_name(cell))
+    }
+
+    /// Whether it has a cell that is neither a word nor a year.
+    fn has_values(&self) -> bool {
+        let is_value = |cell: &String| !matches!(shape(cell), Shape::Empty | Shape::Word);
+        self.cells.iter().any(|cell| is_value(cell) && year(cell).is_none())
     }
 
     /// Whether it can be the upper row of a header, and is more than a title or a label.

@@ -48,6 +48,10 @@ fn a_header_of_two_rows_is_told_and_can_be_joined() {
         }
     }
 
+    let spanned = json!([{"Sales net": "$5", "Sales share": "37%"}]);
+    let text = "Sales,\nnet,share\n$5,37%\n";
+    check_with(&options("--header-rows 2 --text *"), text, &spanned, &[]);
+
     let three = "id,A,,B\n,x,y,z\n,kg,kg,m\nu,1,2,3\n";
     let expected = json!([{"id": "u", "A x kg": 1, "A y kg": 2, "B z m": 3}]);
     check_with(&options("--header-rows 3"), three, &expected, &[]);
