@@ -161,7 +161,7 @@ An _id is kept. _version, _created_at and _updated_at of an export are ignored w
 A document that fails is reported with its line, and the import continues. \
 With -v the number of stored documents is reported.
 
-  --format ndjson|json|csv|tsv|xlsx|bson
+  --format ndjson|json|csv|tsv|parquet|xlsx|bson
                                  the form, if the name does not say it
   --text COLUMN,...              read these columns of CSV as text; '*' is all
   --types COLUMN=TYPE,...        read columns of CSV as text, number, boolean or json
@@ -180,7 +180,7 @@ With -v the number of stored documents is reported.
   --features                     import each feature of a GeoJSON file
   --path FIELD.FIELD             import each element of this array of a JSON file
   --keep-extended-json           do not convert values of MongoDB, such as {\"$date\": ...}
-  --nan-as-text                  store NaN and Infinity of a JSON file as strings, not as null
+  --nan-as-text                  store NaN and Infinity of JSON or Parquet as strings, not as null
   --sheet NAME                   read this sheet of an Excel workbook, not the first one
   --on-conflict error|skip|replace|merge
                                  what to do if the _id exists: report it, keep the stored document,
@@ -528,17 +528,17 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     topic(
         "import",
         "import FILE ... [OPTION ...]",
-        "insert the documents of files: JSON, CSV or a dump of MongoDB; '-' is a pipe",
+        "insert the documents of files: JSON, CSV, Parquet and others; '-' is a pipe",
         IMPORT,
     ),
     topic(
         "export",
-        "export FILE [--format ndjson|json|csv|tsv] [--for-spreadsheets]",
-        "write all documents to a file: NDJSON, a JSON array or CSV; '-' is a pipe",
-        "The end of the file name decides the form: *.ndjson, *.json, *.csv or *.tsv, also with .gz \
-         or .zst to pack the file. Other names get NDJSON, unless they promise another format, such \
-         as *.xlsx. --format decides for any name. The file is written completely or not at all. \
-         An existing file is replaced.\n\n\
+        "export FILE [--format ndjson|json|csv|tsv|parquet] [--for-spreadsheets]",
+        "write all documents to a file: NDJSON, JSON, CSV or Parquet; '-' is a pipe",
+        "The end of the file name decides the form: *.ndjson, *.json, *.csv, *.tsv or *.parquet, \
+         also with .gz or .zst to pack the file. Other names get NDJSON, unless they promise \
+         another format, such as *.xlsx. --format decides for any name. The file is written \
+         completely or not at all. An existing file is replaced.\n\n\
          --for-spreadsheets writes CSV for people: null is an empty cell, and text that begins with \
          = + - or @ is no formula. To import the documents again, export them without it. Before \
          the command, it applies to all CSV, also to that of -o csv.",

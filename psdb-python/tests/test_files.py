@@ -3,9 +3,8 @@
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 import psdb
+import pytest
 
 
 def fields(database: psdb.Database[Any]) -> list[dict[str, Any]]:

@@ -5,6 +5,7 @@
 //! | CSV | `--format csv`, or the name `*.csv` or `*.tsv` | [`csv`](super::csv) |
 //! | BSON, and archives of `mongodump` | the content | [`bson`](super::bson) |
 //! | an Excel workbook | the content | [`workbook`](super::workbook) |
+//! | Parquet | the content | `parquet`, with that feature |
 //! | JSON in any arrangement | everything else | [`json`](super::json) |
 //!
 //! A [`FileRecord`] has a document that is ready for the database, and the line where it begins.
@@ -30,7 +31,8 @@ pub(crate) const MAX_LINE_BYTES: usize = Limits::TEXT_BYTES + (64 << 10);
 /// One document of a file.
 #[derive(Debug)]
 pub(crate) struct FileRecord {
-    /// The number of the line where it begins, from 1. In BSON, the number of the document.
+    /// The number of the line where it begins, from 1. In BSON and Parquet, the number of the
+    /// document.
     pub(crate) line: u64,
     /// The document, or the reason why it cannot be read.
     pub(crate) document: Result<ImportedDocument, Error>,
@@ -50,9 +52,11 @@ impl FileRecord {
 /// The documents of one source.
 pub(crate) enum DocumentReader {
     Json(JsonDocuments),
-    Csv(CsvDocuments),
+    Csv(Box<CsvDocuments>),
     Bson(BsonDocuments),
     Sheet(SheetDocuments),
+    #[cfg(feature = "parquet")]
+    Parquet(Box<super::parquet::ParquetDocuments>),
     Archive(Archive),
     Folder(DumpFolder),
     Files(Box<FileSequence>),
@@ -62,6 +66,15 @@ pub(crate) enum DocumentReader {
 }
 
 impl DocumentReader {
+    /// The names of the columns that the source declares, as Parquet does.
+    pub(crate) fn names(&self) -> Vec<String> {
+        match self {
+            #[cfg(feature = "parquet")]
+            DocumentReader::Parquet(rows) => rows.names(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The next document; `None` at the end.
     pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         match self {
@@ -69,6 +82,8 @@ impl DocumentReader {
             DocumentReader::Csv(csv) => csv.next_record(),
             DocumentReader::Bson(bson) => Ok(bson.next_record()),
             DocumentReader::Sheet(sheet) => sheet.next_record(),
+            #[cfg(feature = "parquet")]
+            DocumentReader::Parquet(rows) => rows.next_record(),
             DocumentReader::Archive(archive) => archive.next_record(),
             DocumentReader::Folder(folder) => folder.next_record(),
             DocumentReader::Files(files) => files.next_record(),

@@ -1,8 +1,9 @@
-//! Writes documents as NDJSON, as a JSON array, or as CSV with commas or tabs.
+//! Writes documents as NDJSON, as a JSON array, as CSV with commas or tabs, or as Parquet.
 //!
 //! For CSV the names of all columns must be known first, and whether a string is the text of an
 //! array or an object. So all documents are read once before. If a document changes so that this is
-//! not true any more while it is exported, the export fails.
+//! not true any more while it is exported, the export fails. The same holds for Parquet and the
+//! types of its columns.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -13,6 +14,8 @@ use serde_json::Value;
 use super::atomic_file::AtomicFile;
 use super::columns::{Columns, fields};
 use super::csv::{CsvWriter, Formula, Style, is_json_text};
+#[cfg(feature = "parquet")]
+use super::parquet::{ParquetSurvey, ParquetWriter};
 use super::{FileError, FileFormat};
 use crate::protocol::SkippedDocuments;
 
@@ -73,8 +76,8 @@ impl ExportOptions {
 }
 
 /// Writes documents that can be read only once, such as [`Rows`](crate::operations::Rows), as
-/// NDJSON or as a JSON array. CSV needs its columns first, so only [`Export`](super::Export) writes
-/// it.
+/// NDJSON or as a JSON array. CSV and Parquet need their columns first, so only
+/// [`Export`](super::Export) writes them.
 ///
 /// ```
 /// use psdb::files::{DocumentWriter, ExportOptions, FileFormat};
@@ -181,6 +184,8 @@ pub(super) enum FileLayout {
     /// A JSON array.
     Array,
     Csv(CsvWriter),
+    #[cfg(feature = "parquet")]
+    Parquet(Box<ParquetWriter>),
 }
 
 impl FileLayout {
@@ -190,8 +195,8 @@ impl FileLayout {
             FileFormat::Ndjson => Ok(FileLayout::Lines),
             FileFormat::Json => Ok(FileLayout::Array),
             _ => Err(FileError::Options(
-                "documents that are read only once cannot be written as CSV or TSV: use a file \
-                 name that ends with .ndjson or .json"
+                "documents that are read only once cannot be written as CSV, TSV or Parquet: use a \
+                 file name that ends with .ndjson or .json"
                     .to_owned(),
             )),
         }
@@ -200,9 +205,9 @@ impl FileLayout {
     /// Writes what comes before the first document.
     fn begin(&mut self, target: &mut (dyn Write + Send)) -> io::Result<()> {
         match self {
-            FileLayout::Lines => Ok(()),
             FileLayout::Array => target.write_all(b"["),
             FileLayout::Csv(csv) => csv.write_names(target),
+            _ => Ok(()),
         }
     }
 
@@ -231,6 +236,8 @@ impl FileLayout {
                 }
                 csv.write_record(target, &fields)
             }
+            #[cfg(feature = "parquet")]
+            FileLayout::Parquet(parquet) => parquet.put(target, document),
         }
     }
 
@@ -240,33 +247,62 @@ impl FileLayout {
             FileLayout::Lines => Ok(None),
             FileLayout::Array => target.write_all(b"\n]\n").map(|()| None),
             FileLayout::Csv(csv) => Ok(csv.formula),
+            #[cfg(feature = "parquet")]
+            FileLayout::Parquet(parquet) => parquet.finish(target).map(|()| None),
         }
     }
 }
 
-/// Finds the columns and the style of a CSV file.
-#[derive(Default)]
-pub(super) struct CsvSurvey {
-    columns: Columns,
-    has_json_text: bool,
+/// Finds the columns of a format that needs them before its first document.
+pub(super) enum ColumnSurvey {
+    Csv {
+        delimiter: char,
+        columns: Columns,
+        has_json_text: bool,
+    },
+    #[cfg(feature = "parquet")]
+    Parquet(ParquetSurvey),
 }
 
-impl CsvSurvey {
+impl ColumnSurvey {
+    /// `None` for a format without columns.
+    pub(super) fn of(format: FileFormat) -> Option<ColumnSurvey> {
+        #[cfg(feature = "parquet")]
+        if format == FileFormat::Parquet {
+            return Some(ColumnSurvey::Parquet(ParquetSurvey::default()));
+        }
+        let delimiter = format.delimiter()?;
+        Some(ColumnSurvey::Csv { delimiter, columns: Columns::default(), has_json_text: false })
+    }
+
     /// Adds one more document.
     pub(super) fn add(&mut self, document: &str) {
-        let fields = fields(document);
-        self.columns.add(&fields);
-        self.has_json_text |= fields.values().any(is_json_string);
+        match self {
+            ColumnSurvey::Csv { columns, has_json_text, .. } => {
+                let fields = fields(document);
+                columns.add(&fields);
+                *has_json_text |= fields.values().any(is_json_string);
+            }
+            #[cfg(feature = "parquet")]
+            ColumnSurvey::Parquet(parquet) => parquet.add(document),
+        }
     }
 
     /// The shape in which all documents can be written.
-    pub(super) fn shape(self, delimiter: char, for_spreadsheets: bool) -> FileLayout {
-        let style = match (for_spreadsheets, self.has_json_text) {
-            (true, _) => Style::Spreadsheet,
-            (false, true) => Style::JsonStrings,
-            (false, false) => Style::Plain,
-        };
-        FileLayout::Csv(CsvWriter::new(self.columns.in_order(), delimiter, style))
+    #[cfg_attr(not(feature = "parquet"), expect(clippy::unnecessary_wraps))]
+    pub(super) fn shape(self, for_spreadsheets: bool) -> Result<FileLayout, FileError> {
+        match self {
+            ColumnSurvey::Csv { delimiter, columns, has_json_text } => {
+                let style = match (for_spreadsheets, has_json_text) {
+                    (true, _) => Style::Spreadsheet,
+                    (false, true) => Style::JsonStrings,
+                    (false, false) => Style::Plain,
+                };
+                Ok(FileLayout::Csv(CsvWriter::new(columns.in_order(), delimiter, style)))
+            }
+            #[cfg(feature = "parquet")]
+            ColumnSurvey::Parquet(parquet) => Ok(FileLayout::Parquet(Box::new(parquet.writer()?))),
+        }
     }
 }
 

@@ -57,7 +57,8 @@ struct KnownFile {
 }
 
 enum Table {
-    None,
+    /// A file whose values have their own types, with the names of its columns if it has any.
+    Typed(Vec<String>),
     Csv(Box<CsvTable>),
     /// Each name with the type that most of its values have, if that is detected.
     Sheet(Vec<(String, Option<ColumnType>)>),
@@ -151,9 +152,9 @@ impl SourceFile {
             SourceContent::Bson | SourceContent::MongoArchive => Err(io::Error::other(
                 "it is a dump of MongoDB, which is imported alone; name its directory",
             )),
-            SourceContent::Text => {
+            SourceContent::Text | SourceContent::Parquet => {
                 let file = ImportInput::File(self.open()?, path.clone());
-                input::open(file, options, &unseen, room.clone()).map(|_| Table::None)
+                Ok(Table::Typed(input::open(file, options, &unseen, room.clone())?.0.names()))
             }
         }
     }
@@ -173,13 +174,13 @@ impl KnownFile {
         let opened = source::open(Box::new(file), encoding, &remarks.unseen())?;
         let mut documents = CsvDocuments::new(ReadWindow::new(opened.reader), *table)?;
         documents.converter = input::converter(&options, &remarks);
-        Ok(DocumentReader::Csv(documents))
+        Ok(DocumentReader::Csv(Box::new(documents)))
     }
 
     /// Each column with the type that its values show.
     fn columns(&self) -> Vec<(String, Option<ColumnType>)> {
         match &self.table {
-            Table::None => Vec::new(),
+            Table::Typed(names) => names.iter().map(|name| (name.clone(), None)).collect(),
             Table::Csv(table) => table.detected_types(),
             Table::Sheet(columns) => columns.clone(),
         }

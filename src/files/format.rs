@@ -7,11 +7,11 @@ use std::path::Path;
 
 /// Endings that promise a format that `export` does not write. Other programs would fail on NDJSON
 /// with such a name.
-const OTHER_FORMATS: [&str; 46] = [
+const OTHER_FORMATS: [&str; 45] = [
     "7z", "accdb", "arrow", "avro", "br", "bz2", "cbor", "dbf", "doc", "docx", "duckdb", "feather",
     "geojson", "h5", "hdf5", "htm", "html", "lz4", "lzma", "mdb", "msgpack", "numbers", "ods",
-    "odt", "orc", "parquet", "pdf", "pickle", "pkl", "psv", "rar", "sql", "sqlite", "sqlite3",
-    "tar", "tgz", "toml", "xls", "xlsb", "xlsm", "xlsx", "xml", "xz", "yaml", "yml", "zip",
+    "odt", "orc", "pdf", "pickle", "pkl", "psv", "rar", "sql", "sqlite", "sqlite3", "tar", "tgz",
+    "toml", "xls", "xlsb", "xlsm", "xlsx", "xml", "xz", "yaml", "yml", "zip",
 ];
 
 /// The format of a file of documents.
@@ -30,6 +30,8 @@ pub enum FileFormat {
     Bson,
     /// An Excel workbook. It is not written.
     Xlsx,
+    /// Apache Parquet. It needs the feature `parquet`.
+    Parquet,
 }
 
 /// How a file is compressed.
@@ -50,6 +52,7 @@ impl FileFormat {
             "tsv" => Some(FileFormat::Tsv),
             "bson" => Some(FileFormat::Bson),
             "xlsx" | "xlsm" => Some(FileFormat::Xlsx),
+            "parquet" => Some(FileFormat::Parquet),
             _ => None,
         }
     }
@@ -63,6 +66,7 @@ impl FileFormat {
             FileFormat::Tsv => "tsv",
             FileFormat::Bson => "bson",
             FileFormat::Xlsx => "xlsx",
+            FileFormat::Parquet => "parquet",
         }
     }
 
@@ -87,6 +91,9 @@ impl FileFormat {
         let ending = ending(FileCompression::of(file).1);
         let is_other = OTHER_FORMATS.iter().any(|other| other.eq_ignore_ascii_case(ending));
         match given.or_else(|| FileFormat::of(file)) {
+            Some(FileFormat::Parquet) if cfg!(not(feature = "parquet")) => {
+                Err("this program is built without the feature 'parquet' of psdb".to_owned())
+            }
             Some(format) if !matches!(format, FileFormat::Bson | FileFormat::Xlsx) => {
                 Ok((format, None))
             }
@@ -97,8 +104,8 @@ impl FileFormat {
                 Ok((FileFormat::Ndjson, is_word.then_some(note)))
             }
             _ => Err(format!(
-                "this format is not written: {file}. Use a name with .ndjson, .json, .csv or .tsv, \
-                 also with .gz or .zst; 'export' also takes --format ndjson, json, csv or tsv"
+                "this format is not written: {file}. Use a name with .ndjson, .json, .csv, .tsv or \
+                 .parquet, also with .gz or .zst; 'export' also takes --format with these names"
             )),
         }
     }
@@ -108,7 +115,7 @@ impl FileFormat {
         match self {
             FileFormat::Csv => Some(','),
             FileFormat::Tsv => Some('\t'),
-            FileFormat::Ndjson | FileFormat::Json | FileFormat::Bson | FileFormat::Xlsx => None,
+            _ => None,
         }
     }
 }
@@ -174,7 +181,7 @@ mod tests {
             let (format, note) = FileFormat::to_write(file, None).expect(file);
             assert!(format == FileFormat::Ndjson && note.is_some(), "{file}");
         }
-        for file in ["x.xlsx", "x.parquet", "x.XML", "x.tar.gz", "x.bson.gz"] {
+        for file in ["x.xlsx", "x.feather", "x.XML", "x.tar.gz", "x.bson.gz"] {
             assert!(
                 FileFormat::to_write(file, None).is_err_and(|error| error.contains(".ndjson")),
                 "{file}"

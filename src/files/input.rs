@@ -98,11 +98,28 @@ pub(super) fn open(
     check_content(options, Some(opened.content))?;
     match opened.content {
         SourceContent::Workbook => {
-            again.stop();
-            let file = if let Again::File(file) = again { Some(file) } else { None };
             let reader = sheet_reader(options, remarks, room);
-            Ok((DocumentReader::Sheet(reader.start(opened.reader, file)), Vec::new()))
+            Ok((DocumentReader::Sheet(reader.start(opened.reader, again.into_file())), Vec::new()))
         }
+        // The sizes of its pages and lists are not known before they are in memory.
+        SourceContent::Parquet if room.is_of_node => Err(io::Error::other(
+            "it is a Parquet file, which a node does not read; use 'psdb import' or Python",
+        )),
+        #[cfg(feature = "parquet")]
+        SourceContent::Parquet => {
+            let file = room.seekable(opened.reader, again.into_file(), source::PARQUET_MAGIC)?;
+            let file = file.ok_or_else(|| {
+                let limit = super::room::MAX_COPY_BYTES >> 20;
+                io::Error::other(format!("it has more than {limit} MiB; save it as a file first"))
+            })?;
+            let rows =
+                super::parquet::ParquetDocuments::open(file, &options.csv, converter, remarks)?;
+            Ok((DocumentReader::Parquet(Box::new(rows)), Vec::new()))
+        }
+        #[cfg(not(feature = "parquet"))]
+        SourceContent::Parquet => Err(io::Error::other(
+            "it is a Parquet file, and this program is built without the feature 'parquet' of psdb",
+        )),
         SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
             Err(without_metadata())
         }
@@ -131,15 +148,22 @@ pub(super) fn open(
                 }
             };
             documents.converter = converter;
-            Ok((DocumentReader::Csv(documents), Vec::new()))
+            Ok((DocumentReader::Csv(Box::new(documents)), Vec::new()))
         }
         SourceContent::Text => {
             let mut window = ReadWindow::new(opened.reader);
-            if format == Some(FileFormat::Xlsx) && !matches!(window.peek()?, Some(b'{' | b'[')) {
+            let expected = match format {
+                Some(FileFormat::Xlsx) => Some("a workbook"),
+                Some(FileFormat::Parquet) => Some("a Parquet file"),
+                _ => None,
+            };
+            if let Some(expected) = expected
+                && !matches!(window.peek()?, Some(b'{' | b'['))
+            {
                 return Err(io::Error::other(if window.bytes().is_empty() {
-                    "it is empty, and not a workbook"
+                    format!("it is empty, and not {expected}")
                 } else {
-                    "it is text, and not a workbook; if it is CSV, add --format csv"
+                    format!("it is text, and not {expected}; if it is CSV, add --format csv")
                 }));
             }
             if format.is_none() {
@@ -229,6 +253,12 @@ impl Again {
             }
             Again::None => Ok(Box::new(io::empty())),
         }
+    }
+
+    /// Copies no more, and returns the file if the source is one.
+    fn into_file(self) -> Option<File> {
+        self.stop();
+        if let Again::File(file) = self { Some(file) } else { None }
     }
 
     /// Copies no more.

@@ -1,4 +1,5 @@
-//! Imports and exports files of documents. It needs the feature `files`.
+//! Imports and exports files of documents. It needs the feature `files`, and `parquet` for
+//! that format.
 //!
 //! | task | start with |
 //! |---|---|
@@ -43,7 +44,8 @@
 //! ```
 //!
 //! ```text
-//! import:  source ─► window ─► json | csv | bson | workbook ─► document ─► (sorted) ─► batches
+//! import:  source ─► window ─► json | csv | bson | workbook | parquet ─► document
+//!          ─► (file_sequence) ─► (sorted) ─► batches
 //! export:  query ─► export ─► document_writer ─► atomic_file
 //! ```
 
@@ -66,6 +68,8 @@ mod import;
 mod input;
 mod json;
 mod non_finite;
+#[cfg(feature = "parquet")]
+mod parquet;
 mod pattern;
 mod room;
 mod sorted;

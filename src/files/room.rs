@@ -31,18 +31,25 @@ impl<T: Read + Seek + Send> Seekable for T {}
 pub struct ImportRoom {
     env: Env,
     workbooks: Arc<Semaphore>,
+    /// Whether other users depend on this process, so that no file may choose how much it takes.
+    pub(super) is_of_node: bool,
 }
 
 impl Default for ImportRoom {
     fn default() -> ImportRoom {
-        ImportRoom::of(crate::encryption::client_env())
+        let room = ImportRoom::of(crate::encryption::client_env());
+        ImportRoom { is_of_node: false, ..room }
     }
 }
 
 impl ImportRoom {
     /// The room of the node that has this environment.
     pub fn of(env: Env) -> ImportRoom {
-        ImportRoom { env, workbooks: Arc::new(Semaphore::new(WORKBOOK_BYTES as usize)) }
+        ImportRoom {
+            env,
+            workbooks: Arc::new(Semaphore::new(WORKBOOK_BYTES as usize)),
+            is_of_node: true,
+        }
     }
 
     pub(super) fn copy(&self) -> SourceCopy {

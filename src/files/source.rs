@@ -1,7 +1,7 @@
 //! Opens a file or a pipe of documents, and finds out by its first bytes how to read it.
 //!
 //! ```text
-//! file or pipe ─► gzip or zstd? ─► BSON? ─► a format that is not read? ─► a workbook? ─► text
+//! file or pipe ─► gzip or zstd? ─► BSON? ─► an unread format? ─► a workbook, Parquet? ─► text
 //! ```
 //! BSON has no mark. It begins with a length, whose bytes can be the mark of anything else. Such a
 //! source is BSON if its first document is complete and valid.
@@ -24,6 +24,11 @@ use crate::env::lock::{Mutex, rank};
 
 /// How many times a file may be compressed. A file can be made that decompresses to itself.
 const MAX_COMPRESSIONS: usize = 4;
+/// How a Parquet file begins and ends.
+pub(super) const PARQUET_MAGIC: [u8; 4] = *b"PAR1";
+/// What to do with a file of Arrow.
+const ARROW: &str = "an Arrow file (Feather), which only import_file of the Python package reads; \
+                     import it there, or write it as Parquet";
 /// How many remarks of one kind an import of several files has.
 const MAX_SIMILAR_REMARKS: usize = 5;
 
@@ -46,6 +51,7 @@ pub(crate) enum SourceContent {
     MongoArchive,
     /// A zip archive, which may be an Excel workbook.
     Workbook,
+    Parquet,
 }
 
 /// What a reader noticed about a whole file, for the user.
@@ -115,14 +121,16 @@ impl<R: Read> Read for Wanted<R> {
 }
 
 /// The beginnings of files that are known and not read, with what they are and what to do.
-const REFUSED: [(&[u8], &str); 16] = [
-    (b"PAR1", "a Parquet file; DuckDB can write it as NDJSON: COPY 'FILE' TO 'out.ndjson'"),
+const REFUSED: [(&[u8], &str); 18] = [
+    (b"PARE", "an encrypted Parquet file; write it without encryption"),
     (
         b"\xd0\xcf\x11\xe0",
         "an old Excel file (xls), or a workbook with a password; save it as .xlsx without a password",
     ),
     (b"SQLite format 3\0", "a SQLite database; export a table as CSV and import that"),
-    (b"ARROW1", "an Arrow file; write it as NDJSON or CSV and import that"),
+    (b"ARROW1", ARROW),
+    (b"FEA1", ARROW),
+    (b"\xff\xff\xff\xff", ARROW),
     (b"Obj\x01", "an Avro file; write it as NDJSON and import that"),
     (b"ORC", "an ORC file; write it as NDJSON or CSV and import that"),
     (b"%PDF", "a PDF; import the data that it was made from"),
@@ -161,6 +169,9 @@ pub(crate) fn open(
 
     if start.starts_with(workbook::MAGIC) {
         return binary(SourceContent::Workbook, reader);
+    }
+    if start.starts_with(&PARQUET_MAGIC) && is_binary(&start) {
+        return binary(SourceContent::Parquet, reader);
     }
 
     let has_mark = Encoding::for_bom(&start).is_some();
@@ -233,10 +244,13 @@ fn refused(start: &[u8]) -> Option<&'static str> {
     if start.get(257..262) == Some(b"ustar") {
         return Some("a tar archive; unpack it and import the files");
     }
-    // A text may begin with the same letters, such as the names PAR1,PAR2 of a CSV file.
-    let is_binary = start.iter().any(|byte| *byte < b'\t');
     let found = REFUSED.iter().find(|(magic, _)| start.starts_with(magic));
-    found.filter(|(magic, _)| is_binary || !magic.is_ascii()).map(|(_, format)| *format)
+    found.filter(|(magic, _)| is_binary(start) || !magic.is_ascii()).map(|(_, format)| *format)
+}
+
+/// Whether these bytes are no text, which may begin like a format, as the names `PAR1,PAR2` do.
+fn is_binary(start: &[u8]) -> bool {
+    start.iter().any(|byte| *byte < b'\t')
 }
 
 /// Whether a source has BSON documents. Reads more of it into `start`, if that does not show it.
@@ -380,7 +394,8 @@ mod tests {
     fn files_that_are_not_read_are_named() {
         for (bytes, name) in [
             (&b"PK\x03\x04..mimetypeapplication/vnd.oasis.opendocument.spreadsheet"[..], "ods"),
-            (b"PAR1\x15\0..", "Parquet"),
+            (b"ARROW1\0\0", "Python"),
+            (b"\xff\xff\xff\xff\x78\0\0\0", "Arrow"),
             (b"SQLite format 3\0", "SQLite"),
             (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "Excel"),
         ] {

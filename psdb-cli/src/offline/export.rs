@@ -51,10 +51,13 @@ pub(super) fn export(
     }
     let options = ExportOptions::default();
     let to_failure = |error| Failure::of_file(file, error);
-    if matches!(options.format_for(file).map_err(to_failure)?, FileFormat::Csv | FileFormat::Tsv) {
+    if matches!(
+        options.format_for(file).map_err(to_failure)?,
+        FileFormat::Csv | FileFormat::Tsv | FileFormat::Parquet
+    ) {
         return Err(Failure::usage(
-            "export --offline cannot write CSV or TSV: use a file name that ends with .ndjson or \
-             .json",
+            "export --offline cannot write CSV, TSV or Parquet: use a file name that ends with \
+             .ndjson or .json",
         ));
     }
     let mut source = Source::open(env, directory)?;

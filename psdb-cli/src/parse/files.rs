@@ -6,8 +6,8 @@
 //! import my films.csv --text zip,phone
 //! import --text zip "films --old.csv"
 //! ```
-//! A name with ` --` inside needs quotes. Whether `import a.csv b.csv` names one file or two depends
-//! on the files that exist, so the command decides that when it runs.
+//! A name with ` --` inside needs quotes. Whether `import a.csv b.csv` names one file or two
+//! depends on the files that exist, so the command decides that when it runs.
 
 use psdb::files::{ExportOptions, FileFormat, ImportOptions};
 

@@ -2,6 +2,8 @@
 //!
 //! **See also:** [`psdb::files::Export`], which does the work.
 
+use std::io::IsTerminal as _;
+
 use psdb::files::{self, ExportProgress, ExportSummary, FileFormat};
 use psdb::operations::QuerySpec;
 
@@ -67,6 +69,12 @@ impl Runner {
         let has_rows = matches!(options.format_for(file), Ok(FileFormat::Csv | FileFormat::Tsv));
         options.for_spreadsheets |= self.output.for_spreadsheets && has_rows;
         let terminal = terminal_at(file);
+        let is_shown = terminal.is_some() || (file == "-" && std::io::stdout().is_terminal());
+        if is_shown && matches!(options.format_for(file), Ok(FileFormat::Parquet)) {
+            return Err(Failure::usage(
+                "Parquet is no text for a terminal; name a file, or use a pipe",
+            ));
+        }
         if terminal.is_some() {
             let format = options.format_for(file).map_err(|error| Failure::of_file(file, error))?;
             options.format = Some(format);

@@ -137,7 +137,9 @@ fn other_files_are_refused_by_name() {
     for (name, bytes, reason) in [
         ("x.xlsx", &b"PK\x03\x04....[Content_Types].xml"[..], "cut off or damaged"),
         ("text.xlsx", b"a,b\n1,2\n", "not a workbook"),
-        ("x.parquet", b"PAR1\x15\0..", "Parquet"),
+        ("x.parquet", b"PAR1\x15\0..", "Parquet file that is cut off"),
+        ("text.parquet", b"a,b\n1,2\n", "not a Parquet file"),
+        ("x.feather", b"ARROW1\0\0", "Python package"),
         ("open.csv", b"a,\"b\n", "open.csv:1: invalid document: the quote"),
         ("cut.json", b"{\"pets\": [\n{\"name\": \"Rex\"},\n{\"name\": \"Tom\"}\n", "is not closed"),
     ] {
@@ -374,6 +376,24 @@ fn an_export_comes_back_unchanged() {
     let refused = place.run("export FOLDER/x.xlsx\nexport FOLDER/x.txt --format csv");
     assert!(refused.err.contains(".ndjson") && !place.path("x.xlsx").exists(), "{}", refused.err);
     assert!(place.path("x.txt").exists());
+}
+
+/// A database and the results of a pipeline are written as Parquet, and come back with their types.
+#[test]
+fn parquet_is_written_and_read() {
+    let place = Place::new();
+    let films = [json!({"_id": "a", "year": 1979, "tags": ["x"]})];
+    let film = &films[0];
+    let ran = place.run(&format!(
+        "insert {film}\nexport FOLDER/a.parquet\nexport FOLDER/b.parquet.gz\n\
+         from c group count as n to FOLDER/n.parquet"
+    ));
+    assert_eq!(ran.code, 0, "{}", ran.err);
+    for name in ["a.parquet", "b.parquet.gz"] {
+        assert_eq!(place.imported(&format!("FOLDER/{name}"), "--keep-metadata"), films);
+    }
+    let both = [film.clone(), json!({"n": "1"})];
+    assert_eq!(place.imported("FOLDER/*.parquet", "--text n"), both);
 }
 
 /// With `--keep-metadata` a database comes back with its versions and times, and can be imported

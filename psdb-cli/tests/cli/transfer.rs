@@ -282,7 +282,7 @@ fn other_names_get_ndjson() {
         let written = documents(&std::fs::read_to_string(file).expect("a file"));
         assert_eq!(written.keys().collect::<Vec<_>>(), ["x"]);
 
-        let file = path("x.parquet");
+        let file = path("x.avro");
         let ran = run(&[command, &[&file]].concat(), "");
         assert!(ran.code == 2 && !std::path::Path::new(&file).exists(), "{ran:?}");
     }

@@ -9,7 +9,7 @@ from ._native import matching_paths
 from ._reports import ImportReport
 from ._warnings import Skipped, counted, warn
 
-ExportFormat: TypeAlias = Literal["ndjson", "json", "csv", "tsv"]
+ExportFormat: TypeAlias = Literal["ndjson", "json", "csv", "tsv", "parquet"]
 
 
 class ImportOptions(TypedDict, total=False):
@@ -18,7 +18,7 @@ class ImportOptions(TypedDict, total=False):
     An empty `quote` or `thousands` says that the file has none, and so does `header_line=0`.
     """
 
-    format: Literal["ndjson", "json", "csv", "tsv", "bson", "xlsx"] | None
+    format: Literal["ndjson", "json", "csv", "tsv", "bson", "xlsx", "parquet"] | None
     encoding: str | None
     on_conflict: Literal["error", "skip", "replace", "merge"]
     skip: int

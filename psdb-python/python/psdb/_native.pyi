@@ -184,7 +184,9 @@ class Users:
 
 class Files:
     def __new__(cls, client: Client) -> Files: ...
-    def import_file(self, database: str | None, paths: list[_Path], options: dict[str, Any]) -> Call: ...
+    def import_file(
+        self, database: str | None, paths: list[_Path], options: dict[str, Any]
+    ) -> Call: ...
     def export(
         self,
         database: str,

@@ -124,7 +124,13 @@ impl Schemas {
         let mut done = json!({"description": "The request has succeeded."});
         match route.operation {
             Operation::Export => {
-                let kinds = [NDJSON, JSON, "text/csv", "text/tab-separated-values"];
+                let kinds = [
+                    NDJSON,
+                    JSON,
+                    "text/csv",
+                    "text/tab-separated-values",
+                    "application/vnd.apache.parquet",
+                ];
                 done["content"] = kinds.into_iter().map(|kind| (kind, json!({}))).collect();
             }
             Operation::Watch => {

@@ -63,7 +63,10 @@ impl DumpFolder {
         }
         let (listed, paths): (Vec<Dumped>, Vec<PathBuf>) = found.into_iter().unzip();
         if with_documents.is_empty() && !listed.iter().any(|dumped| dumped.is_view) {
-            return Err(io::Error::other("it is a folder without files of mongodump"));
+            return Err(io::Error::other(
+                "it is a folder without files of mongodump; a pattern such as FOLDER/*.csv names \
+                 other files",
+            ));
         }
 
         let collections = collections(&listed, remarks);

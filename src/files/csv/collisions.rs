@@ -1,7 +1,7 @@
 //! Finds two different values of a column that would be stored as the same number.
 //!
-//! `1.1` and `1.10` differ only in a column whose name says that it has versions. Elsewhere they are
-//! measurements or prices, which people write with any number of zeros.
+//! `1.1` and `1.10` differ only in a column whose name says that it has versions. Elsewhere they
+//! are measurements or prices, which people write with any number of zeros.
 //!
 //! Two values can collide only in a column with a trailing zero and fractions of several lengths,
 //! or with more digits than a float keeps. Until a column has shown that, its numbers are only

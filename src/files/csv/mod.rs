@@ -61,6 +61,8 @@ pub use types::ColumnType;
 pub(crate) use types::Survey;
 pub use writer::Formula;
 pub(crate) use writer::{CsvWriter, Style, is_json_text};
+#[cfg(feature = "parquet")]
+pub(crate) use {record::write_text, writer::is_json};
 
 /// How many names of columns an error lists.
 const LISTED_NAMES: usize = 30;

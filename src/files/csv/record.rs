@@ -269,7 +269,7 @@ fn write_boolean(text: &[u8], json: &mut Vec<u8>) -> bool {
 }
 
 /// Writes a JSON string. The database refuses it if it is not UTF-8.
-fn write_text(text: &[u8], json: &mut Vec<u8>) {
+pub(crate) fn write_text(text: &[u8], json: &mut Vec<u8>) {
     json.push(b'"');
     let mut written = 0;
     for (at, byte) in text.iter().enumerate() {

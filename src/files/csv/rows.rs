@@ -108,8 +108,8 @@ impl CsvRow {
     /// Drops the cells of all other columns.
     fn keep(&mut self, columns: &Range<usize>) {
         self.ends.truncate(columns.end);
-        let dropped = self.ends.drain(..columns.start.min(self.ends.len()));
-        let start = dropped.last().map_or(0, |(end, _)| end);
+        let dropped = ..columns.start.min(self.ends.len());
+        let start = self.ends.drain(dropped).next_back().map_or(0, |(end, _)| end);
         self.text.drain(..start);
         for (end, _) in &mut self.ends {
             *end -= start;

@@ -146,7 +146,7 @@ fn could_be_json(text: &str) -> bool {
     text.starts_with(['[', '{', '"']) && is_json(text.as_bytes())
 }
 
-pub(super) fn is_json(text: &[u8]) -> bool {
+pub(crate) fn is_json(text: &[u8]) -> bool {
     serde_json::from_slice::<IgnoredAny>(text).is_ok()
 }
 

@@ -1,13 +1,15 @@
 //! Writes a database, or the results of a query or of a pipeline.
 //!
-//! The documents go from the shards directly to the target. For CSV the query runs twice, because
-//! the names of all columns must be known first. A pipeline may have other results each time, so it
-//! runs once, and they wait in a temporary file without a name.
+//! The documents go from the shards directly to the target. For CSV and Parquet the query runs
+//! twice, because all columns must be known first. A pipeline may have other results each time, so
+//! it runs once, and they wait in a temporary file without a name.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Lines, Write};
 use std::path::Path;
 
-use super::document_writer::{CsvSurvey, DocumentWriter, ExportOptions, ExportSummary, FileLayout};
+use super::document_writer::{
+    ColumnSurvey, DocumentWriter, ExportOptions, ExportSummary, FileLayout,
+};
 use super::spool::Spool;
 use super::{FileError, FileFormat};
 use crate::operations::{Documents, QuerySpec, Rows};
@@ -16,7 +18,7 @@ use crate::query::pipeline::PipelineSpec;
 /// After how many documents the progress is reported again.
 const REPORTED_DOCUMENTS: u64 = 1_000;
 
-/// An export as NDJSON, JSON, CSV or TSV.
+/// An export as NDJSON, JSON, CSV, TSV or Parquet.
 ///
 /// Each shard has its own snapshot, unless the [`Documents`] read one of all shards. Dropping its
 /// future stops it. Writes to the target block the task.
@@ -71,7 +73,7 @@ struct Results {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExportProgress {
-    /// This many documents are read to find the columns of CSV.
+    /// This many documents are read to find the columns of CSV or Parquet.
     Surveyed(u64),
     /// This many documents are written.
     Written(u64),
@@ -88,14 +90,14 @@ impl<'a> Export<'a> {
         }
     }
 
-    /// Exports the results of a query instead. In CSV, a result that is no object has the column
-    /// `value`.
+    /// Exports the results of a query instead. In CSV and Parquet, a result that is no object has
+    /// the column `value`.
     pub fn query(self, query: QuerySpec) -> Export<'a> {
         Export { source: Source::Query(query), ..self }
     }
 
-    /// Exports the results of a pipeline instead, like those of a query. For CSV they need room in
-    /// the temporary directory too.
+    /// Exports the results of a pipeline instead, like those of a query. For CSV and Parquet they
+    /// need room in the temporary directory too.
     pub fn pipeline(self, pipeline: PipelineSpec) -> Export<'a> {
         Export { source: Source::Pipeline(pipeline), ..self }
     }
@@ -114,8 +116,8 @@ impl<'a> Export<'a> {
     ///
     /// # Errors
     ///
-    /// [`FileError::Options`], [`FileError::Database`] and [`FileError::Write`]. CSV also fails if
-    /// a document gets a new field while it is exported.
+    /// [`FileError::Options`], [`FileError::Database`] and [`FileError::Write`]. CSV and Parquet
+    /// also fail if a document gets a new field while it is exported, and Parquet for a new type.
     pub async fn to_path(mut self, path: impl AsRef<Path>) -> Result<ExportSummary, FileError> {
         let path = path.as_ref();
         let (format, note) = self.options.format_and_note(path)?;
@@ -139,23 +141,23 @@ impl<'a> Export<'a> {
 
     /// Finds the shape of the file, and starts the query whose results are written.
     async fn start(&mut self, format: FileFormat) -> Result<(FileLayout, Results), FileError> {
-        let Some(delimiter) = format.delimiter() else {
+        let Some(mut survey) = ColumnSurvey::of(format) else {
             let shape = FileLayout::without_columns(format)?;
             return Ok((shape, Results { rows: self.run().await?, kept: None }));
         };
 
         let mut rows = self.run().await?;
-        let (survey, results) = if let Source::Pipeline(_) = self.source {
+        let results = if let Source::Pipeline(_) = self.source {
             let mut file = BufWriter::new(Spool::create().map_err(not_kept)?);
-            let survey = self.survey(&mut rows, |json| writeln!(file, "{json}")).await?;
+            self.survey(&mut rows, &mut survey, |json| writeln!(file, "{json}")).await?;
             let file = file.into_inner().map_err(|error| not_kept(error.into()))?;
-            (survey, Results { rows, kept: Some(BufReader::new(file).lines()) })
+            Results { rows, kept: Some(BufReader::new(file).lines()) }
         } else {
-            let survey = self.survey(&mut rows, |_| Ok(())).await?;
+            self.survey(&mut rows, &mut survey, |_| Ok(())).await?;
             drop(rows);
-            (survey, Results { rows: self.run().await?, kept: None })
+            Results { rows: self.run().await?, kept: None }
         };
-        Ok((survey.shape(delimiter, self.options.for_spreadsheets), results))
+        Ok((survey.shape(self.options.for_spreadsheets)?, results))
     }
 
     async fn run(&mut self) -> crate::Result<Rows> {
@@ -169,9 +171,9 @@ impl<'a> Export<'a> {
     async fn survey(
         &mut self,
         rows: &mut Rows,
+        survey: &mut ColumnSurvey,
         mut keep: impl FnMut(&str) -> io::Result<()>,
-    ) -> Result<CsvSurvey, FileError> {
-        let mut survey = CsvSurvey::default();
+    ) -> Result<(), FileError> {
         let mut read = 0;
         while let Some(row) = rows.next().await? {
             let json = row.to_json();
@@ -182,7 +184,7 @@ impl<'a> Export<'a> {
                 self.report(ExportProgress::Surveyed(read)).await;
             }
         }
-        Ok(survey)
+        Ok(())
     }
 
     async fn write_all(
@@ -224,7 +226,7 @@ fn not_kept(error: io::Error) -> FileError {
     let directory = std::env::temp_dir();
     let directory = directory.display();
     FileError::Write(io::Error::other(format!(
-        "CSV needs a temporary file in {directory}: {error}"
+        "this format needs a temporary file in {directory}: {error}"
     )))
 }
 

@@ -69,7 +69,7 @@ impl FileFormat {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn of_option(value: &str) -> Parsed<FileFormat> {
         FileFormat::named(value).ok_or_else(|| {
-            format!("'--format' is ndjson, json, csv, tsv, xlsx or bson, not '{value}'")
+            format!("'--format' is ndjson, json, csv, tsv, parquet, xlsx or bson, not '{value}'")
         })
     }
 }

@@ -55,7 +55,7 @@ impl KnownTypes {
             while bytes < SAMPLE_BYTES
                 && let Some(Row::Document(document)) = rows.next().await?
             {
-                known.add(document.encoded(), Origin::Database, &mut |_, _, _| {});
+                known.add(document.encoded(), Origin::Database, |_, _, _| {});
                 bytes += document.encoded().bytes().len();
             }
             Ok::<_, crate::Error>(())
@@ -89,7 +89,7 @@ impl KnownTypes {
         report: &mut ImportTally<'_>,
     ) {
         let mut notes = self.notes;
-        self.add(document, Origin::File(file), &mut |name, new, (old, origin)| {
+        self.add(document, Origin::File(file), |name, new, (old, origin)| {
             notes += 1;
             let text = match notes {
                 ..=MAX_NOTES => note(name, (new, line), (old, origin), report),
@@ -111,7 +111,7 @@ impl KnownTypes {
         &mut self,
         document: &EncodedDocument,
         origin: Origin,
-        differs: &mut dyn FnMut(&str, usize, (usize, Origin)),
+        mut differs: impl FnMut(&str, usize, (usize, Origin)),
     ) {
         for (name, value) in document.root().iter() {
             let kind = match value {

@@ -45,8 +45,8 @@ use store::{Storing, changes_existing};
 /// How long an import that is stopped waits for the batch that is being stored.
 const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An import of NDJSON, JSON, CSV, a workbook or a dump of MongoDB, also compressed with gzip or
-/// zstd.
+/// An import of NDJSON, JSON, CSV, a workbook, Parquet or a dump of MongoDB, also compressed with
+/// gzip or zstd.
 ///
 /// It is no transaction: documents are stored in batches, and each succeeds or fails by itself.
 /// Documents with the same `_id` are stored in the order of the source. A thread reads ahead, and
@@ -118,6 +118,7 @@ impl<'a> Import<'a> {
     /// std::fs::write("feb.csv", "sku,amount\nA1,6\n")?;
     /// let summary = Import::from_paths(["jan.csv", "feb.csv"]).dry_run().await?;
     /// assert_eq!(summary.fields[0].types, [("text", 2)]);
+    /// assert_eq!(Import::from_pattern("*.csv")?.dry_run().await?, summary);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -14,7 +14,8 @@ pub struct ImportOptions {
     pub format: Option<FileFormat>,
     /// The name of the encoding, such as `windows-1250`. By default it is detected.
     pub encoding: Option<String>,
-    /// How to read CSV. All but the delimiter and the quote also apply to a workbook.
+    /// How to read CSV. All but the delimiter and the quote also apply to a workbook, and the
+    /// type text to Parquet.
     pub csv: CsvOptions,
     /// Import the features of a GeoJSON file.
     pub features: bool,
@@ -22,7 +23,7 @@ pub struct ImportOptions {
     pub path: Option<String>,
     /// Store Extended JSON of MongoDB as it is, except in `_id`. By default it becomes plain JSON.
     pub keep_extended_json: bool,
-    /// Store `NaN` and `Infinity` of a JSON file as strings. By default they become null.
+    /// Store `NaN` and `Infinity` of JSON and Parquet as strings. By default they become null.
     pub nan_as_text: bool,
     /// The name of the sheet of a workbook. By default it is the first visible one with values.
     pub sheet: Option<String>,
@@ -149,8 +150,12 @@ impl ImportOptions {
 
         // Options that do not fit the format.
         let is_table = matches!(format, Some(FileFormat::Csv | FileFormat::Tsv | FileFormat::Xlsx));
-        if !is_table && self.sheet.is_none() && self.csv != CsvOptions::default() {
-            let given = ImportOptions { csv: self.csv.clone(), ..ImportOptions::default() };
+        let mut csv = self.csv.clone();
+        if format == Some(FileFormat::Parquet) {
+            csv.types.retain(|(_, kind)| *kind != ColumnType::Text);
+        }
+        if !is_table && self.sheet.is_none() && csv != CsvOptions::default() {
+            let given = ImportOptions { csv, ..ImportOptions::default() };
             let option = given.to_arguments().into_iter().next().unwrap_or_default();
             return refuse(&format!(
                 "'{option}' is for CSV and workbooks; add --format csv or --format xlsx"

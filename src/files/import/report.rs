@@ -1,6 +1,6 @@
 //! Counts the stored and the failed documents of an import, and tells the caller about them.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::store::StoreOutcome;
 use super::{FieldTypes, ImportOptions, OnConflict};
@@ -50,7 +50,8 @@ pub enum ImportEvent {
 pub struct FailedDocument {
     /// Its file, if the import has several.
     pub file: Option<PathBuf>,
-    /// The line where it begins, from 1. In BSON, its number in its collection.
+    /// The line where it begins, from 1. In BSON, its number in its collection, and in Parquet
+    /// that of its row.
     pub line: u64,
     /// Its database, if the source has several collections.
     pub database: Option<String>,
@@ -114,7 +115,7 @@ pub struct ImportError {
     /// Why it has ended.
     pub cause: FileError,
     /// The file that the cause is about, if the import has several.
-    pub file: Option<Box<Path>>,
+    pub file: Option<PathBuf>,
     /// What it has done until then.
     pub summary: Box<ImportSummary>,
     /// How many of the documents that `resume` does not skip may be stored already.
@@ -292,12 +293,13 @@ impl<'a> ImportTally<'a> {
     }
 
     /// The result of an import that ran with `options`.
+    #[expect(clippy::result_large_err, reason = "an import ends once")]
     pub(super) fn end(
         self,
         ended: Result<(), FileError>,
         options: ImportOptions,
     ) -> Result<ImportSummary, ImportError> {
-        let file = self.fatal_file.and_then(|file| self.file(file)).map(Box::from);
+        let file = self.fatal_file.and_then(|file| self.file(file));
         let ImportTally { summary, done, uncertain, under_way, passed, .. } = self;
         let uncertain = uncertain + under_way;
         let Err(cause) = ended else { return Ok(summary) };

@@ -285,8 +285,11 @@ fn texts_that_are_amounts_are_numbers_on_request() {
     assert!(told[0].contains("--amounts"), "{told:?}");
 }
 
-/// The workbook with the bytes that `change` makes of each part, by its name and its text.
-fn rewritten(workbook: &[u8], change: &dyn Fn(&str, String) -> Vec<u8>) -> Vec<u8> {
+/// Makes the bytes of a part from its name and its text.
+type Change<'a> = &'a dyn Fn(&str, String) -> Vec<u8>;
+
+/// The workbook with each part changed.
+fn rewritten(workbook: &[u8], change: Change<'_>) -> Vec<u8> {
     let mut old = ZipArchive::new(Cursor::new(workbook)).expect("an archive");
     let mut parts = Vec::new();
     for index in 0..old.len() {
@@ -319,7 +322,7 @@ fn what_excel_reads_is_not_called_damaged() {
         bytes
     };
 
-    let changes: [&dyn Fn(&str, String) -> Vec<u8>; 7] = [
+    let changes: [Change<'_>; 7] = [
         &|_, xml| xml.into(),
         &|_, xml| with_modules(xml).into(),
         &|_, xml| utf16("\u{feff}", &xml, u16::to_le_bytes),

@@ -47,7 +47,13 @@ pub(super) async fn begin(
         Some(Form::Json) => "application/json",
         Some(Form::Csv) => "text/csv; charset=utf-8",
         Some(Form::Tsv) => "text/tab-separated-values; charset=utf-8",
-        _ => return Err(failed_in(&refused("the format is ndjson, json, csv or tsv"), "format")),
+        Some(Form::Parquet) => "application/vnd.apache.parquet",
+        _ => {
+            return Err(failed_in(
+                &refused("the format is ndjson, json, csv, tsv or parquet"),
+                "format",
+            ));
+        }
     };
     let fields = Fields::of_query(&query).inside("query.");
     let decoded = reads::query_of(scope.documents(&query.database), query);

@@ -78,8 +78,9 @@ impl Web {
 
 impl Answer {
     async fn read(mut stream: TcpStream) -> Answer {
-        let mut text = String::new();
-        stream.read_to_string(&mut text).await.expect("the answer is text");
+        let mut bytes = Vec::new();
+        stream.read_to_end(&mut bytes).await.expect("the answer arrives");
+        let text = String::from_utf8_lossy(&bytes).into_owned();
         let (head, mut rest) = text.split_once("\r\n\r\n").expect("it has a head");
         let status = head[9..12].parse().expect("it has a status");
         let mut answer = Answer { status, head: head.into(), body: rest.into(), is_whole: true };

@@ -85,6 +85,23 @@ async fn an_import_stores_what_has_arrived_and_says_where_to_continue() {
 }
 
 #[tokio::test]
+async fn a_report_is_imported_and_exported_as_parquet_which_a_node_does_not_read() {
+    let (web, _node) = start(&[]).await;
+    let import = "POST DB/import?range=B:C&header_rows=2&skip_footer=1&amounts=true";
+    let report = "x,Sales,\nx,net,share\nx,$5,37%\nx,$5,37%\n";
+    web.send(import, &["Content-Type: text/csv"], report).await;
+    let other = web.send("POST DB/import", &[LINES], r#"{"Sales share": "high"}"#).await;
+    assert!(other.body.contains("stored documents have numbers"), "{other:?}");
+    assert_eq!(web.count().await, 2);
+
+    let json = "Content-Type: application/json";
+    let export = web.send("POST DB/export", &[json], r#"{"format": "parquet"}"#).await;
+    assert!(export.body.starts_with("PAR1") && export.body.contains("Sales net"), "{export:?}");
+    let refused = web.send("POST DB/import", &[LINES], "PAR1\x15\0\0\0PAR1").await;
+    assert!(refused.body.contains("a node does not read"), "{refused:?}");
+}
+
+#[tokio::test]
 async fn a_file_that_is_cut_off_does_not_end_in_a_half_row() {
     use psdb::proto::v1::ImportFileRequest;
     use psdb::proto::v1::file_service_client::FileServiceClient;
