@@ -26,6 +26,7 @@ from ._arguments import (
     query,
     several,
 )
+from ._arrow_files import ReadablePaths
 from ._errors import AlreadyExists, InvalidArgument, InvalidValue
 from ._events import Event, WriteKind
 from ._feed import Feed
@@ -104,7 +105,7 @@ class Database(Generic[T]):
     def insert_many(
         self, documents: Iterable[T], *, atomic: bool = False, drop_metadata: bool = False
     ) -> list[str]:
-        """Inserts documents or the rows of a pandas or polars frame, and returns their ids.
+        """Inserts documents or the rows of a frame or an Arrow table, and returns their ids.
 
         Each succeeds or fails by itself; if some fail, `PartlyDone` has the result of each. With
         `atomic`, all are inserted or none. `drop_metadata` is for documents that were read: they
@@ -683,14 +684,20 @@ class Database(Generic[T]):
     def import_file(
         self, path: Path | Iterable[Path], **options: Unpack[ImportOptions]
     ) -> ImportReport:
-        """Stores the documents of a JSON, NDJSON, CSV, Excel or BSON file.
+        """Stores the documents of a JSON, NDJSON, CSV, Excel, Parquet, Arrow or BSON file.
 
         Several paths, or a string such as "*.csv", are one import, in which each column has one
         type. A refused document does not end the import, and causes a `SkippedWarning`.
         """
-        paths = import_paths(path)
-        call = _native.Files(self._client).import_file(self.name, paths, import_options(options))
-        return self._run(call, imported)
+        native = import_options(options)
+        files = ReadablePaths(import_paths(path))
+        call = _native.Files(self._client).import_file(self.name, files.paths, native)
+
+        def finished(report: ImportReport) -> ImportReport:
+            files.close()
+            return imported(report)
+
+        return self._run(call, finished)
 
     def export(
         self, path: Path, *, format: ExportFormat | None = None, for_spreadsheets: bool = False

@@ -1,4 +1,4 @@
-"""The documents of `insert_many` and `insert_stream`: from an iterable or a data frame."""
+"""The documents of `insert_many` and `insert_stream`: from an iterable, a frame or a table."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from ._native import Call, Documents, stored
 from ._runner import Runner, wait
 from ._values import OWN_FIELDS, is_a
 
-# How many rows of a pandas frame are converted at once.
+# How many rows of a pandas frame or an Arrow table are converted at once.
 _FRAME_ROWS = 1_000
+_ARROW_CLASSES = ("Table", "RecordBatch", "RecordBatchReader")
 _METADATA = OWN_FIELDS - {"_id"}
 
 
@@ -26,6 +27,8 @@ def documents_in(given: Any, model: type | None, drop_metadata: bool) -> Iterato
         documents = _pandas_rows(given)
     elif is_a(type(given), "polars", "DataFrame"):
         documents = _polars_rows(given)
+    elif any(is_a(type(given), "pyarrow", name) for name in _ARROW_CLASSES):
+        documents = _arrow_rows(given)
     elif hasattr(given, "to_dict"):
         raise InvalidValue(f"a {type(given).__name__} has no rows; pass a DataFrame or dicts")
     if drop_metadata:
@@ -106,6 +109,15 @@ def _polars_rows(frame: Any) -> Iterator[object]:
         if _has_nanoseconds(column):
             raise InvalidValue(f"{column.name!r} has nanoseconds; round it to microseconds")
     return map(_without_nan, frame.iter_rows(named=True))
+
+
+def _arrow_rows(table: Any) -> Iterator[object]:
+    if len(set(table.schema.names)) < len(table.schema.names):
+        raise InvalidValue("two columns of the table have the same name; rename one")
+    for part in [table] if hasattr(table, "slice") else table:
+        for start in range(0, len(part), _FRAME_ROWS):
+            rows = part.slice(start, _FRAME_ROWS).to_pylist(maps_as_pydicts="strict")
+            yield from map(_without_nan, rows)
 
 
 def _has_nanoseconds(column: Any) -> bool:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import importlib
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Generic, Self, TypeVar
 
 from ._errors import Closed
+from ._frames import arrow_table, polars_frame
 from ._native import Call, Rows
 from ._runner import Runner, need_async, need_blocking, wait
 from ._table import ROWS, table
@@ -49,6 +51,14 @@ class Results(Generic[T]):
     def to_pandas(self) -> Any:
         """Returns the remaining results as a `pandas.DataFrame`, as they are stored."""
         return self._finish(importlib.import_module("pandas").DataFrame)
+
+    def to_arrow(self) -> Any:
+        """Returns the remaining results as a `pyarrow.Table`. A mixed column is JSON text."""
+        return self._finish(partial(arrow_table, importlib.import_module("pyarrow")))
+
+    def to_polars(self) -> Any:
+        """Returns the remaining results as a `polars.DataFrame`. A mixed column is JSON text."""
+        return self._finish(partial(polars_frame, importlib.import_module("polars")))
 
     def close(self) -> None:
         """Stops the query, and drops the remaining results."""
