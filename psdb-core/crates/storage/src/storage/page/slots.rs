@@ -138,10 +138,17 @@ impl Page {
         }
     }
 
-    /// Reads one byte of each cell from the `from`-th on, so that the memory of all is loaded at
-    /// once. The result has no meaning.
+    /// Reads the beginning of each cell from the `from`-th on and that of its value, so that the
+    /// memory of all is loaded at once. The result has no meaning.
     pub(in crate::storage) fn touch_cells(&self, from: usize) -> u8 {
-        (from..self.count()).fold(0, |sum, at| sum ^ self.bytes[self.slot(at)])
+        if from >= self.count() {
+            return 0;
+        }
+        // Most keys of a page are equally long. Reading each length would wait for each cell.
+        let value = self.key_offset() + self.key(from).len();
+        (from..self.count()).map(|at| self.slot(at)).fold(0, |sum, cell| {
+            sum ^ self.bytes[cell] ^ self.bytes[(cell + value).min(PAGE_BYTES - 1)]
+        })
     }
 
     /// The `at`-th cell.
