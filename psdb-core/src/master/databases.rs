@@ -16,6 +16,7 @@ use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, MigrationMark,
     check_shard_count,
 };
+use crate::query::index_lambda::may_need_months;
 use crate::query::time_field::TimeUnit;
 use crate::sharding::RingSpec;
 use crate::sharding::default_shards;
@@ -51,6 +52,15 @@ impl Core {
             && MigrationMark::among(wanted).is_some()
         {
             self.require(Feature::Migration, timeout).await?;
+        }
+        let definitions = match &request {
+            MasterRequest::Redefine { wanted, .. }
+            | MasterRequest::CreateDatabase { indexes: wanted, .. } => wanted.as_slice(),
+            MasterRequest::CreateIndex { index, .. } => std::slice::from_ref(index),
+            _ => &[],
+        };
+        if definitions.iter().flat_map(|it| &it.fields).any(|text| may_need_months(text)) {
+            self.require(Feature::Months, timeout).await?;
         }
         let (id, command) = self.command_for(metadata, request)?;
         let response = self.propose_once(sender.write(id), &command, timeout).await?;

@@ -64,6 +64,10 @@ pub enum Feature {
     LastBackup,
     /// A database can migrate to another cluster.
     Migration,
+    /// Lambdas have `relativedelta`.
+    Months,
+    /// A shard runs its part of a window step.
+    Windows,
 }
 
 impl Feature {
@@ -94,7 +98,9 @@ impl Feature {
             | Feature::Compression
             | Feature::Resharding
             | Feature::LastBackup
-            | Feature::Migration => 5,
+            | Feature::Migration
+            | Feature::Months
+            | Feature::Windows => 5,
         }
     }
 
@@ -114,6 +120,8 @@ impl Feature {
             Feature::MissingDocuments => "an insertion that returns its document",
             Feature::Resharding => "changing shards",
             Feature::Migration => "a migration",
+            Feature::Months => "an index or a rule with relativedelta",
+            Feature::Windows => "a window step",
             _ => "this request",
         }
     }

@@ -10,8 +10,8 @@
 //!
 //! Every replica runs the lambda while it applies an entry. So the result must depend only on the
 //! document. That is why `now` is refused, `re`, whose steps depend on the patterns that ran
-//! before, and powers and some functions of `math`, whose last digits depend on the system's
-//! library.
+//! before, powers and some functions of `math`, whose last digits depend on the system's library,
+//! and `ZoneInfo`, whose rules change between releases.
 //!
 //! Below level 4 times can only be compared and read. A lambda that may do more with them
 //! ([`needs_functions`]) has other results there, which [`compile_earlier`] computes.
@@ -99,11 +99,18 @@ pub fn compile_earlier(text: &str) -> Compute {
 pub fn needs_functions(text: &str) -> bool {
     let Ok((parameter, mut body)) = parser::parse(text) else { return false };
     let later = |name: &str| {
-        ["date", "timedelta", "timezone", "math"].contains(&name).then_some(&Value::Null)
+        let names = ["date", "timedelta", "timezone", "relativedelta", "math"];
+        names.contains(&name).then_some(&Value::Null)
     };
     computes_with_times(&mut body, true)
         || bind(&parameter, body, (&later, &Slots::default()), Room::Values)
             .is_ok_and(|(_, used)| !used.is_empty())
+}
+
+/// False if a lambda certainly has no `relativedelta`, which nodes below level 5 cannot compile.
+#[doc(hidden)]
+pub fn may_need_months(text: &str) -> bool {
+    text.contains("relativedelta")
 }
 
 /// False if an expression only compares, reads and returns the times of `datetime.fromisoformat`.
@@ -202,12 +209,16 @@ pub(super) fn refused_word(tokens: &[Token]) -> Option<(u32, String)> {
         let name = Builtin::named(&format!("math.{name}")).filter(|it| it.depends_on_machine())?;
         Some(format!("'{}', whose last digits differ between machines", name.name()))
     };
+    let is_field = |at: usize| at > 0 && tokens[at - 1].kind == TokenKind::Op(".");
     let found = |token: &Token| Some((token.column, "'re' or powers".to_owned()));
     tokens.iter().enumerate().find_map(|(at, token)| match &token.kind {
         TokenKind::Name(name) if name == "math" => {
             Some(token.column).zip(refused_member(&tokens[at + 1..]))
         }
         TokenKind::Name(name) if name == "re" || name == "pow" => found(token),
+        TokenKind::Name(name) if name == "ZoneInfo" && !is_field(at) => {
+            Some((token.column, "'ZoneInfo', because the rules of time zones change".to_owned()))
+        }
         TokenKind::Op("**") => found(token),
         TokenKind::FString(pieces) => in_pieces(pieces),
         _ => None,

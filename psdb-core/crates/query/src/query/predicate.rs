@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use super::index_lambda::{STEPS, refused_word};
+use super::index_lambda::{STEPS, may_need_months, refused_word};
 use super::syntax::lexer::{self, invalid};
 use super::{Bindings, BoundPrograms, EvalError, Meter, Program, Programs, Purpose};
 use crate::codec::EncodedDocument;
@@ -57,6 +57,8 @@ impl Predicate {
     /// Compiles the filter of a query. One that breaks the restrictions decides nothing.
     pub fn of_filter(text: &str, bindings: &Bindings) -> Predicate {
         let is_allowed = lexer::tokens(text).is_ok_and(|tokens| refused_word(&tokens).is_none());
+        // A replica of the release before has to come to the same verdict.
+        let is_allowed = is_allowed && !may_need_months(text);
         // The content of a shared cache could change the number of steps.
         let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
         let program = programs.compile(Purpose::Filter, text).ok().filter(|_| is_allowed);

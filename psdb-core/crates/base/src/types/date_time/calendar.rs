@@ -7,7 +7,8 @@
 const DAYS_IN_400_YEARS: i64 = 146_097;
 
 /// The number of days in a month.
-pub(crate) fn days_in(year: i64, month: i64) -> i64 {
+#[doc(hidden)]
+pub fn days_in(year: i64, month: i64) -> i64 {
     let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     match month {
         2 if leap => 29,

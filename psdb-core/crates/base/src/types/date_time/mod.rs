@@ -38,6 +38,8 @@ pub struct DateTime {
     pub microsecond: i64,
     /// Microseconds east of UTC.
     pub offset: Option<i64>,
+    /// The number of the named time zone that has this offset here. No text has it.
+    pub zone: Option<u16>,
 }
 
 impl DateTime {
@@ -50,7 +52,8 @@ impl DateTime {
     /// The beginning of the day with this number, without an offset. Its year may be out of range.
     pub fn at_day(number: i64) -> DateTime {
         let [year, month, day] = calendar::day(number);
-        DateTime { year, month, day, hour: 0, minute: 0, second: 0, microsecond: 0, offset: None }
+        let (offset, zone) = (None, None);
+        DateTime { year, month, day, hour: 0, minute: 0, second: 0, microsecond: 0, offset, zone }
     }
 
     /// The beginning of the same day, without an offset.
@@ -129,7 +132,8 @@ impl DateTime {
         let second = rest / SECOND % 60;
         let microsecond = rest % SECOND;
         let offset = self.offset.map(|_| 0);
-        let utc = DateTime { year, month, day, hour, minute, second, microsecond, offset };
+        let utc =
+            DateTime { year, month, day, hour, minute, second, microsecond, offset, zone: None };
 
         // The zero byte distinguishes the key from a string with the same text.
         utc.isoformat() + "\0"
@@ -142,7 +146,7 @@ impl DateTime {
 
     /// The ISO 8601 text, with this many characters of `12:30:15.250000`.
     pub fn written(&self, separator: &str, clock_chars: usize) -> String {
-        let DateTime { year, month, day, hour, minute, second, microsecond, offset } = self;
+        let DateTime { year, month, day, hour, minute, second, microsecond, offset, .. } = self;
         let clock = format!("{hour:02}:{minute:02}:{second:02}.{microsecond:06}");
         let offset = offset.map(|east| offset_text(east, ":")).unwrap_or_default();
         format!("{year:04}-{month:02}-{day:02}{separator}{clock:.clock_chars$}{offset}")

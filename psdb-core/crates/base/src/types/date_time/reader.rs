@@ -138,8 +138,17 @@ pub fn read_date(text: &str) -> Option<DateTime> {
 pub(crate) fn read(text: &str) -> Option<DateTime> {
     let mut reader = Reader { rest: text.as_bytes() };
     let [year, month, day] = reader.date(&Reader::has_weekday)?;
-    let mut time =
-        DateTime { year, month, day, hour: 0, minute: 0, second: 0, microsecond: 0, offset: None };
+    let mut time = DateTime {
+        year,
+        month,
+        day,
+        hour: 0,
+        minute: 0,
+        second: 0,
+        microsecond: 0,
+        offset: None,
+        zone: None,
+    };
     if reader.rest.is_empty() {
         return Some(time);
     }

@@ -32,6 +32,9 @@ pub(super) fn unary<'a>(operator: Unary, value: &Object<'a>) -> Eval<Object<'a>>
     if let Some(length) = length_of(value).filter(|_| operator != Unary::Invert) {
         return delta_object(if operator == Unary::Negative { -length } else { length });
     }
+    if let (Unary::Negative, Some(time::Time::Relative(distance))) = (operator, value.time()) {
+        return Ok(time::Time::Relative(distance.times(-1)?).into());
+    }
     let Some(integer) = Integer::of(value) else {
         let name = value.type_name();
         return Err(type_error(format!("bad operand type for unary {symbol}: '{name}'")));

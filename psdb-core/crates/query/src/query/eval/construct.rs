@@ -72,7 +72,7 @@ impl<'a> Context<'a> {
                 let [source] = given.up_to("reversed", 1)?;
                 self.reversed(&source.unwrap_or(Object::None))
             }
-            _ if kind.is_time() && !self.meter.has_earlier_times() => {
+            _ if kind.is_about_time() && !self.meter.has_earlier_times() => {
                 self.construct_time(kind, given)
             }
             _ => Err(refused(format!("calling the type {} is not supported", kind.name()))),

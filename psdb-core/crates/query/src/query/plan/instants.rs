@@ -101,7 +101,7 @@ pub(crate) fn constant_time(code: &Code) -> Option<(DateTime, bool)> {
         Code::Time(time) => match &**time {
             Time::DateTime(time) => Some((time.clone(), false)),
             Time::Date(day) => Some((day.clone(), true)),
-            Time::Delta(_) | Time::Zone(_) => None,
+            Time::Delta(_) | Time::Zone(_) | Time::NamedZone(_) | Time::Relative(_) => None,
         },
         _ => Some((valid(DateTime::parse(code.time_text()?))?, false)),
     }

@@ -15,8 +15,19 @@ use super::now::NOW;
 use super::slots::Slots;
 
 /// The names with which a call begins that the compiler may compute.
-const COMPUTED: [&str; 9] =
-    ["now", "datetime", "date", "timedelta", "timezone", "math", "int", "str", "round"];
+const COMPUTED: [&str; 11] = [
+    "now",
+    "datetime",
+    "date",
+    "timedelta",
+    "timezone",
+    "ZoneInfo",
+    "relativedelta",
+    "math",
+    "int",
+    "str",
+    "round",
+];
 
 /// Returns for each slot whether it is fixed in `body`, which is not changed.
 pub(crate) fn fixed(body: &mut Node, slots: &Slots) -> Vec<bool> {

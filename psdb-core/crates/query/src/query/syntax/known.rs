@@ -66,7 +66,7 @@ const PASSING: [&str; 8] = [
     "symmetric_difference",
 ];
 
-const NAMES: [&str; 19] = [
+const NAMES: [&str; 20] = [
     "map",
     "filter",
     "zip",
@@ -76,6 +76,7 @@ const NAMES: [&str; 19] = [
     "datetime",
     "date",
     "timedelta",
+    "relativedelta",
     "min",
     "max",
     "sorted",
@@ -197,7 +198,7 @@ impl Known {
     }
 
     /// What is known of a value that is one of the two.
-    pub(super) fn or(self, other: Known) -> Known {
+    pub(crate) fn or(self, other: Known) -> Known {
         use Known::{Data, Fields, Items, List, Nothing, Set, Text, Time};
         match (self, other) {
             (a, b) if a == b => a,
@@ -354,7 +355,7 @@ impl Known {
         match (name, given.len()) {
             ("datetime", _) => Known::Time(Form::Time),
             ("date", _) => Known::Time(Form::Date),
-            ("timedelta", _) => Known::Duration,
+            ("timedelta" | "relativedelta", _) => Known::Duration,
             ("range", _) => Known::list(Known::Plain),
             ("min" | "max", 1) => given.remove(0).item(),
             ("min" | "max", _) => Known::Items(given).item(),

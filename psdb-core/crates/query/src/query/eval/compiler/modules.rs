@@ -59,7 +59,7 @@ impl Compiler<'_> {
             Code::Call(call) => {
                 let is_pure = match call.function {
                     Code::Type(Type::Int | Type::Str) | Code::Builtin(Builtin::Round) => has_known,
-                    Code::Type(kind) => kind.is_time(),
+                    Code::Type(kind) => kind.is_about_time(),
                     Code::Builtin(it) => it.name().contains('.') && !it.name().starts_with("re."),
                     _ => false,
                 };

@@ -103,10 +103,8 @@ pub(super) fn unknown_name(name: &str, parameter: &str, column: u32) -> Error {
         "true" => "write True".to_owned(),
         "false" => "write False".to_owned(),
         "null" | "none" | "nil" | "undefined" => "write None".to_owned(),
-        "ZoneInfo" | "zoneinfo" | "pytz" | "dateutil" | "gettz" => {
-            let hint = "write an offset, such as timezone.utc or timezone(timedelta(hours=-5))";
-            return invalid("named time zones are not supported", column, Some(hint));
-        }
+        "zoneinfo" | "pytz" | "gettz" => "write ZoneInfo(\"Europe/Paris\")".to_owned(),
+        "dateutil" => "write relativedelta(months=1) or ZoneInfo(\"Europe/Paris\")".to_owned(),
         "math" | "re" => format!("{name} is a module; write the name of a function after it"),
         "UTC" => "write timezone.utc".to_owned(),
         _ if Builtin::named(&format!("math.{name}")).is_some() => {

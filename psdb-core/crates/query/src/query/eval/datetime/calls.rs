@@ -2,7 +2,9 @@
 
 use std::rc::Rc;
 
+use super::months::Relative;
 use super::time::{Time, length_of, seconds, too_long};
+use super::zones::{Zone, is_folded};
 use super::{
     DAY, DateTime, HOUR, SECOND, calendar, local, offset_out_of_range, plus, strftime, strptime,
 };
@@ -25,8 +27,27 @@ const PARTS: [&str; 9] =
 const UNITS: [&str; 7] =
     ["days", "seconds", "microseconds", "milliseconds", "minutes", "hours", "weeks"];
 
+/// A time zone, as an argument has it.
+#[derive(Clone, Copy)]
+enum TzInfo {
+    /// Microseconds east of UTC.
+    Fixed(i64),
+    Named(Zone),
+}
+
+impl TzInfo {
+    /// The time in this zone at a time in UTC, which has no offset.
+    fn at_instant(self, utc: &DateTime) -> Eval<DateTime> {
+        let (east, zone) = match self {
+            TzInfo::Fixed(east) => (east, None),
+            TzInfo::Named(zone) => (zone.offset_at(utc.moment()), Some(zone.0)),
+        };
+        Ok(DateTime { offset: Some(east), zone, ..plus(utc, east.into())? })
+    }
+}
+
 impl<'a> Context<'a> {
-    /// Calls `datetime`, `date`, `timedelta` or `timezone`.
+    /// Calls `datetime`, `date`, `timedelta`, `timezone`, `ZoneInfo` or `relativedelta`.
     pub(in crate::query::eval) fn construct_time(
         &mut self,
         kind: Type,
@@ -44,6 +65,12 @@ impl<'a> Context<'a> {
                 Time::Date(with_parts(start, &parts.map_err(unnamed)?, 3)?)
             }
             Type::TimeDelta => delta(&given.named("__new__", UNITS, 0)?)?,
+            Type::RelativeDelta => Time::Relative(Relative::of(given)?),
+            Type::ZoneInfo => {
+                let [key] = given.named("ZoneInfo", ["key"], 1)?;
+                let key = key.unwrap_or(Object::None);
+                Time::NamedZone(Zone::named(text_of(&key, "ZoneInfo() argument 1")?)?)
+            }
             _ => zone(given)?,
         }))
     }
@@ -63,10 +90,10 @@ impl<'a> Context<'a> {
         Ok(Object::from(match function {
             Builtin::FromTimestamp => {
                 let [seconds, zone] = given.named("fromtimestamp", ["timestamp", "tz"], 1)?;
-                let offset = offset_of(zone.as_ref())?;
+                let zone = tzinfo(zone.as_ref())?;
                 let utc = at_timestamp(&seconds.unwrap_or(Object::None), f64::round_ties_even)?;
-                Time::DateTime(match offset {
-                    Some(east) => DateTime { offset, ..plus(&utc, east.into())? },
+                Time::DateTime(match zone {
+                    Some(zone) => zone.at_instant(&utc)?,
                     None => local(utc)?,
                 })
             }
@@ -139,10 +166,14 @@ impl<'a> Context<'a> {
             }
             Method::AsTimeZone => {
                 let [zone] = given.named("astimezone", ["tz"], 0)?;
-                let east = offset_of(zone.as_ref())?.unwrap_or(0);
+                let zone = tzinfo(zone.as_ref())?.unwrap_or(TzInfo::Fixed(0));
                 let from = time.offset.map_or_else(|| local(time.clone()).map(|_| 0), Ok)?;
-                let moved = plus(&plus(time, (-from).into())?, east.into())?;
-                Ok(Time::DateTime(DateTime { offset: Some(east), ..moved }).into())
+                // Python leaves a time in its own zone alone, even if the clocks never show it.
+                if matches!(zone, TzInfo::Named(zone) if Zone::of(time) == Some(zone)) {
+                    return Ok(receiver.clone().into());
+                }
+                let utc = plus(&DateTime { offset: None, zone: None, ..*time }, (-from).into())?;
+                Ok(Time::DateTime(zone.at_instant(&utc)?).into())
             }
             _ => {
                 no_arguments(&given, receiver, method)?;
@@ -232,6 +263,7 @@ fn valid(time: DateTime) -> Eval<DateTime> {
 
 /// `time` with the [`PARTS`] that are given. The first `required` have to be.
 fn with_parts(mut time: DateTime, parts: &[Option<Object<'_>>], required: usize) -> Eval<DateTime> {
+    let was_folded = is_folded(&time);
     let DateTime { year, month, day, hour, minute, second, microsecond, .. } = &mut time;
     let places = [year, month, day, hour, minute, second, microsecond];
     for (at, (place, part)) in places.into_iter().zip(parts).enumerate() {
@@ -253,21 +285,28 @@ fn with_parts(mut time: DateTime, parts: &[Option<Object<'_>>], required: usize)
         return Err(raised("OverflowError", wrong));
     }
 
-    if let Some(Some(_)) = parts.get(8) {
-        return Err(refused("'fold' is not supported: fixed offsets repeat no hour"));
+    let time = valid(time)?;
+    let zone = match parts.get(7) {
+        Some(Some(zone)) => tzinfo(Some(zone))?,
+        _ => Zone::of(&time).map(TzInfo::Named).or(time.offset.map(TzInfo::Fixed)),
+    };
+    match (zone, parts.get(8).and_then(Option::as_ref)) {
+        (Some(TzInfo::Named(zone)), fold) => match fold.map_or(Ok(was_folded.into()), index_of)? {
+            fold @ (0 | 1) => Ok(zone.at_clock(&time, fold == 1)),
+            _ => Err(value_error("fold must be either 0 or 1")),
+        },
+        (_, Some(_)) => Err(refused("'fold' is not supported: fixed offsets repeat no hour")),
+        (Some(TzInfo::Fixed(east)), _) => Ok(DateTime { offset: Some(east), zone: None, ..time }),
+        (None, _) => Ok(DateTime { offset: None, zone: None, ..time }),
     }
-    let mut time = valid(time)?;
-    if let Some(Some(zone)) = parts.get(7) {
-        time.offset = offset_of(Some(zone))?;
-    }
-    Ok(time)
 }
 
-/// The offset of an argument that is a `timezone` or `None`.
-fn offset_of(zone: Option<&Object<'_>>) -> Eval<Option<i64>> {
+/// The zone of an argument that is a `timezone`, a `ZoneInfo` or `None`.
+fn tzinfo(zone: Option<&Object<'_>>) -> Eval<Option<TzInfo>> {
     match zone.map(|zone| (zone, zone.time())) {
         None | Some((Object::None, _)) => Ok(None),
-        Some((_, Some(Time::Zone(east)))) => Ok(Some(*east)),
+        Some((_, Some(Time::Zone(east)))) => Ok(Some(TzInfo::Fixed(*east))),
+        Some((_, Some(Time::NamedZone(zone)))) => Ok(Some(TzInfo::Named(*zone))),
         Some((other, _)) => Err(type_error(format!(
             "tzinfo argument must be None or of a tzinfo subclass, not type '{}'",
             other.type_name()
@@ -284,7 +323,7 @@ fn zone(given: Given<'_>) -> Eval<Time> {
         return Err(type_error(message));
     };
     if name.is_some() {
-        return Err(refused("names of time zones are not supported; write the offset alone"));
+        return Err(refused("names of time zones are not supported here; write ZoneInfo(name)"));
     }
     offset_out_of_range(east).map_or(Ok(Time::Zone(east as i64)), |it| Err(value_error(it)))
 }

@@ -2,26 +2,30 @@
 //!
 //! - `time`: all types of the module, and their operators. `calls`: its functions and methods.
 //! - `strptime`, `strftime`: read and write by a format.
+//! - `zones`: `ZoneInfo`. `months`: `relativedelta`.
 //!
-//! **Not supported:** names of time zones, the type `time`.
+//! **Not supported:** the type `time`.
 //!
 //! **See also:** `types::date_time` for points in time, `syntax::now` for the present time.
 
 pub(super) mod calls;
+mod months;
 pub(super) mod strftime;
 mod strptime;
 pub(crate) mod time;
+mod zones;
 
 use std::fmt::Write as _;
 
-use super::exception::{Eval, raised, value_error};
+use super::exception::{Eval, raised, type_error, value_error};
 pub(crate) use crate::types::date_time::DateTime;
 use crate::types::date_time::{
     DAY, HOUR, SECOND, calendar, delta, offset_out_of_range, offset_text, reader,
 };
 use time::Time;
+use zones::Zone;
 
-/// The time that is this much later, with the same offset.
+/// The time at which its clocks show this much more.
 fn plus(time: &DateTime, microseconds: i128) -> Eval<DateTime> {
     let moment = i128::from(time.moment() + time.offset.unwrap_or(0)) + microseconds;
     let rest = moment.rem_euclid(DAY.into()) as i64;
@@ -36,7 +40,24 @@ fn plus(time: &DateTime, microseconds: i128) -> Eval<DateTime> {
     if !(1..=9_999).contains(&later.year) {
         return Err(raised("OverflowError", "date value out of range"));
     }
-    Ok(later)
+    Ok(match Zone::of(time) {
+        Some(zone) => zone.at_clock(&later, false),
+        None => later,
+    })
+}
+
+/// `a - b` in microseconds. Within one named zone Python subtracts what the clocks show.
+fn distance(a: &DateTime, b: &DateTime) -> Eval<i128> {
+    if a.has_offset() != b.has_offset() {
+        return Err(type_error("can't subtract offset-naive and offset-aware datetimes"));
+    }
+    let offsets = a.offset.zip(b.offset).filter(|_| a.zone.is_some() && a.zone == b.zone);
+    Ok((a.moment() - b.moment() + offsets.map_or(0, |(a, b)| a - b)).into())
+}
+
+/// The `tzinfo` of a time.
+fn zone_of(time: &DateTime) -> Option<Time> {
+    Zone::of(time).map(Time::NamedZone).or(time.offset.map(Time::Zone))
 }
 
 /// The same time as a local time. CPython looks for a change of the clocks on the day before.
@@ -57,8 +78,11 @@ fn repr(time: &DateTime) -> String {
     if time.microsecond != 0 {
         let _ = write!(text, ", {}", time.microsecond);
     }
-    if let Some(east) = time.offset {
-        let _ = write!(text, ", tzinfo={}", Time::Zone(east).repr());
+    if zones::is_folded(time) {
+        text += ", fold=1";
+    }
+    if let Some(zone) = zone_of(time) {
+        let _ = write!(text, ", tzinfo={}", zone.repr());
     }
     text + ")"
 }

@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 
 use super::time::Time;
+use super::zones::Zone;
 use super::{DateTime, calendar, offset_text};
 use crate::query::eval::exception::{Eval, refused};
 use crate::query::eval::meter::Meter;
@@ -84,8 +85,10 @@ fn append(time: &DateTime, format: &str, out: &mut String, meter: &Meter) -> Eva
                 continue;
             }
             'z' | 'Z' => {
-                out.extend(time.offset.map(|east| {
-                    if code == 'z' { offset_text(east, "") } else { Time::Zone(east).text() }
+                out.extend(time.offset.map(|east| match Zone::of(time) {
+                    _ if code == 'z' => offset_text(east, ""),
+                    Some(zone) => zone.abbreviation_at(time.moment()).to_owned(),
+                    None => Time::Zone(east).text(),
                 }));
                 continue;
             }

@@ -8,7 +8,10 @@ use num_bigint::BigInt;
 use num_integer::Integer as _;
 use num_traits::{Float, Signed, ToPrimitive};
 
-use super::{DAY, DateTime, HOUR, SECOND, calendar, delta, offset_text, plus};
+use super::months::Relative;
+use super::zones::Zone;
+use super::{DAY, DateTime, HOUR, SECOND, calendar, delta, distance, offset_text, plus, zone_of};
+use crate::query::eval::arguments::index_of;
 use crate::query::eval::exception::{Eval, EvalError, raised, type_error, value_error};
 use crate::query::eval::object::integer::{Integer, true_quotient};
 use crate::query::eval::object::{Object, Type};
@@ -17,7 +20,7 @@ use crate::query::syntax::ast::{Binary, Comparator};
 /// The most days of a `timedelta`.
 const MAX_DAYS: i128 = 999_999_999;
 
-/// A `datetime`, a `date`, a `timedelta` or a `timezone`.
+/// A `datetime`, a `date`, a `timedelta`, a `timezone`, a `ZoneInfo` or a `relativedelta`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Time {
     DateTime(DateTime),
@@ -27,6 +30,8 @@ pub(crate) enum Time {
     Delta(i128),
     /// Microseconds east of UTC.
     Zone(i64),
+    NamedZone(Zone),
+    Relative(Relative),
 }
 
 impl From<Time> for Object<'_> {
@@ -69,6 +74,8 @@ impl Time {
             Time::Date(_) => Type::Date,
             Time::Delta(_) => Type::TimeDelta,
             Time::Zone(_) => Type::TimeZone,
+            Time::NamedZone(_) => Type::ZoneInfo,
+            Time::Relative(_) => Type::RelativeDelta,
         }
     }
 
@@ -80,14 +87,17 @@ impl Time {
             Time::Date(date) => (2, date.moment().into()),
             Time::Delta(length) => (3, *length),
             Time::Zone(east) => (4, (*east).into()),
+            Time::NamedZone(zone) => (5, zone.0.into()),
+            Time::Relative(it) => (6, (it.months << 80) + it.microseconds),
         }
     }
 
     /// The order of two values, or the error of Python if they have none.
     pub(crate) fn order(&self, comparator: Comparator, other: &Time) -> Eval<Ordering> {
         let (a, b) = (self.key(), other.key());
+        let has_order = matches!(self, Time::DateTime(_) | Time::Date(_) | Time::Delta(_));
         Err(type_error(match (self, other) {
-            _ if a.0 == b.0 && !matches!(self, Time::Zone(_)) => return Ok(a.cmp(&b)),
+            _ if a.0 == b.0 && has_order => return Ok(a.cmp(&b)),
             (Time::DateTime(_), Time::DateTime(_)) => {
                 "can't compare offset-naive and offset-aware datetimes".to_owned()
             }
@@ -113,6 +123,8 @@ impl Time {
             Time::Delta(length) => delta(*length),
             Time::Zone(0) => "datetime.timezone.utc".to_owned(),
             Time::Zone(east) => format!("datetime.timezone({})", delta((*east).into())),
+            Time::NamedZone(zone) => format!("zoneinfo.ZoneInfo(key='{}')", zone.name()),
+            Time::Relative(distance) => distance.repr(),
         }
     }
 
@@ -126,6 +138,8 @@ impl Time {
             Time::Delta(length) => delta_text(*length),
             Time::Zone(0) => "UTC".to_owned(),
             Time::Zone(east) => format!("UTC{}", offset_text(*east, ":")),
+            Time::NamedZone(zone) => zone.name().to_owned(),
+            Time::Relative(distance) => distance.repr(),
         }
     }
 
@@ -134,8 +148,10 @@ impl Time {
         let (day, second) = (i128::from(DAY), i128::from(SECOND));
         Some(Object::Int(match (self, name) {
             (Time::DateTime(time), "tzinfo") => {
-                return Some(time.offset.map_or(Object::None, |east| Time::Zone(east).into()));
+                return Some(zone_of(time).map_or(Object::None, Object::from));
             }
+            (Time::NamedZone(zone), "key") => return Some(Object::str(zone.name().to_owned())),
+            (Time::Relative(it), _) => it.parts().into_iter().find(|part| part.0 == name)?.1,
             (Time::DateTime(time), _) | (Time::Date(time), "year" | "month" | "day") => {
                 time.part(name)?.into()
             }
@@ -186,12 +202,24 @@ pub(crate) fn binary<'a>(
             plus(date, sign * (length - length.rem_euclid(DAY.into()))).map(Date)
         }
         (Subtract, Some(Time::DateTime(a)), Some(Time::DateTime(b)))
-        | (Subtract, Some(Date(a)), Some(Date(b))) => {
-            if a.has_offset() == b.has_offset() {
-                Ok(Delta((a.moment() - b.moment()).into()))
-            } else {
-                Err(type_error("can't subtract offset-naive and offset-aware datetimes"))
-            }
+        | (Subtract, Some(Date(a)), Some(Date(b))) => distance(a, b).map(Delta),
+        (
+            Add | Subtract,
+            Some(start @ (Time::DateTime(time) | Date(time))),
+            Some(Time::Relative(it)),
+        )
+        | (Add, Some(Time::Relative(it)), Some(start @ (Time::DateTime(time) | Date(time)))) => {
+            let is_date = matches!(start, Date(_)) && it.microseconds % i128::from(DAY) == 0;
+            let later = it.times(sign as i64).and_then(|it| it.after(time));
+            later.map(if is_date { Date } else { Time::DateTime })
+        }
+        (Add | Subtract, Some(Time::Relative(a)), Some(Time::Relative(b))) => {
+            Relative::new(a.months + sign * b.months, a.microseconds + sign * b.microseconds)
+                .map(Time::Relative)
+        }
+        (Multiply, Some(Time::Relative(it)), None) | (Multiply, None, Some(Time::Relative(it))) => {
+            let factor = if a.time().is_some() { b } else { a };
+            index_of(factor).and_then(|factor| it.times(factor)).map(Time::Relative)
         }
         (Add | Subtract, Some(Delta(a)), Some(Delta(b))) => Time::delta(a + sign * b),
         (Divide | FloorDivide | Modulo, Some(Delta(a)), Some(Delta(b))) => {

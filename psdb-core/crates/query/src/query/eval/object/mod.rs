@@ -192,7 +192,9 @@ impl<'a> Object<'a> {
             Object::Int(value) => *value != 0,
             Object::Float(value) => *value != 0.0,
             Object::Str(text) => !text.is_empty(),
-            Object::Time(time) => !matches!(**time, Time::Delta(0)),
+            Object::Time(time) => {
+                !matches!(**time, Time::Delta(_) | Time::Relative(_)) || time.key().1 != 0
+            }
             _ => self.len().is_none_or(|len| len > 0),
         }
     }
@@ -302,7 +304,7 @@ impl<'a> Object<'a> {
                     Value::String(time.text())
                 }
                 Time::Delta(length) => Value::Float(time::seconds(*length)?),
-                Time::Zone(_) => return Err(unfit()),
+                Time::Zone(_) | Time::NamedZone(_) | Time::Relative(_) => return Err(unfit()),
             },
             _ => return Err(unfit()),
         })

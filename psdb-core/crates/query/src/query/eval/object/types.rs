@@ -32,6 +32,8 @@ pub(in crate::query) enum Type {
     Date,
     TimeDelta,
     TimeZone,
+    ZoneInfo,
+    RelativeDelta,
     Match,
     Object,
     Other(&'static str),
@@ -39,7 +41,7 @@ pub(in crate::query) enum Type {
 
 impl Type {
     /// The types that have a name in the language.
-    pub(in crate::query) const NAMED: [(&'static str, Type); 21] = [
+    pub(in crate::query) const NAMED: [(&'static str, Type); 23] = [
         ("bool", Type::Bool),
         ("int", Type::Int),
         ("float", Type::Float),
@@ -59,6 +61,8 @@ impl Type {
         ("date", Type::Date),
         ("timedelta", Type::TimeDelta),
         ("timezone", Type::TimeZone),
+        ("ZoneInfo", Type::ZoneInfo),
+        ("relativedelta", Type::RelativeDelta),
         ("object", Type::Object),
         ("NoneType", Type::NoneType),
     ];
@@ -79,6 +83,7 @@ impl Type {
             Type::Date => "datetime.date",
             Type::TimeDelta => "datetime.timedelta",
             Type::TimeZone => "datetime.timezone",
+            Type::ZoneInfo => "zoneinfo.ZoneInfo",
             Type::Other(name) => name,
             named => {
                 let found = Type::NAMED.iter().find(|(_, other)| *other == named);
@@ -100,6 +105,11 @@ impl Type {
     /// Whether it is a type of the module `datetime`.
     pub(in crate::query) fn is_time(self) -> bool {
         matches!(self, Type::DateTime | Type::Date | Type::TimeDelta | Type::TimeZone)
+    }
+
+    /// Whether its values are those of `datetime::time`.
+    pub(in crate::query) fn is_about_time(self) -> bool {
+        self.is_time() || matches!(self, Type::ZoneInfo | Type::RelativeDelta)
     }
 }
 

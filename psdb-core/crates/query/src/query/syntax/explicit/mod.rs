@@ -535,7 +535,7 @@ fn is_spread(argument: &Argument) -> bool {
 /// The result of a built-in function, where `given` is what is known of each argument.
 fn result_of_built_in(name: &str, arguments: &[Argument], mut given: Vec<Known>) -> Known {
     let named = given.split_off(arguments.iter().filter(|it| it.name.is_none()).count());
-    let is_maker = ["datetime", "date", "timedelta"].contains(&name);
+    let is_maker = ["datetime", "date", "timedelta", "relativedelta"].contains(&name);
     let result = if arguments.iter().any(is_spread) && !is_maker {
         Known::made_of(&given)
     } else {
