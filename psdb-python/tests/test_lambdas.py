@@ -23,6 +23,7 @@ from zoneinfo import ZoneInfo
 
 import psdb
 import pytest
+from dateutil.relativedelta import relativedelta
 from psdb._lambdas import translate
 
 NOON = datetime(2020, 5, 17, 12, tzinfo=UTC)
@@ -325,6 +326,21 @@ def test_short_circuits(films):
 # Times
 
 
+def test_named_zones_and_months(films):
+    paris, quarter = ZoneInfo("Europe/Paris"), relativedelta(months=3, days=1)
+    check(
+        films,
+        lambda f: f["at"].astimezone(paris).hour == NOON.astimezone(paris).hour,
+        lambda f: f["at"].astimezone(ZoneInfo("Asia/Tokyo")).date() > NOON.date(),
+        lambda f: f["at"] + quarter > NOON + relativedelta(months=3, days=1),
+        lambda f: (f["at"] - relativedelta(months=f["year"] % 12)).month > 6,
+    )
+    with pytest.raises(psdb.InvalidQuery, match="only years, months and whole days"):
+        films.count(lambda f: f["at"] + relativedelta(day=31) > NOON)
+    with pytest.raises(psdb.InvalidQuery, match="rules of time zones change"):
+        films.create_index(lambda f: f["at"].astimezone(paris).hour)
+
+
 def test_times(films):
     paris = NOON.astimezone(ZoneInfo("Europe/Paris"))
     east = NOON.astimezone(timezone(timedelta(hours=13)))
@@ -515,7 +531,6 @@ def wrapper(*arguments):
         (lambda f: isinstance(f["at"], datetime), "a stored time is a str"),
         (lambda f: datetime.fromtimestamp(f["year"]), "local time zone"),
         (lambda f: f["at"].astimezone(), "local time zone"),
-        (lambda f: f["at"].astimezone(PARIS), "no named time zones"),
         (lambda f: SUMMER + timedelta(days=f["year"]), "does not know the time zone"),
         (lambda f: (year := f["year"]) > year, "cannot have :="),
         (lambda f, g: f, "must take one argument"),

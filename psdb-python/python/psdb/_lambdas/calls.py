@@ -57,7 +57,7 @@ _SET_TESTS = "issubset issuperset isdisjoint".split()
 # The results of functions and methods, where more is known than that they have no time.
 _RESULTS = {
     **dict.fromkeys(["len", "int", "floor", "ceil", "trunc"], Shape(int)),
-    **dict.fromkeys(["timedelta", "utcoffset"], DURATION),
+    **dict.fromkeys(["timedelta", "relativedelta", "utcoffset"], DURATION),
     **dict.fromkeys(["partition", "groups", "isocalendar"], Shape(tuple, (COMPUTED,), False)),
     "float": Shape(float),
     "group": GROUPS,

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping, Set, ValuesView
 from datetime import UTC, datetime, time, timedelta, timezone
 from enum import Enum
 from typing import Any, NamedTuple
+from zoneinfo import ZoneInfo
 
 from .._models import is_model, parts_of
 from .._values import Real, is_a, plain
@@ -103,6 +104,8 @@ STR = Shape(str)
 NO_KEYS = Shape(str, detail="none")
 MOMENT = Shape(Moment, is_stored=False)
 DURATION = Shape(timedelta)
+#: A `relativedelta`.
+MONTHS = Shape(timedelta, detail="months")
 # The truth of an outside value.
 TRUE = Shape(bool, detail="true")
 FALSE = Shape(bool, detail="false")
@@ -122,7 +125,7 @@ _NAMES: dict[int, str] = {
     },
     **{
         id(it): it.__name__
-        for it in (math, re, datetime_module, Real.TIME, Real.DATE, timedelta, timezone)
+        for it in (math, re, datetime_module, Real.TIME, Real.DATE, timedelta, timezone, ZoneInfo)
     },
     id(frozenset): "set",
     id(types.NoneType): "type(None)",
@@ -134,10 +137,17 @@ _FLAT = (list, set, frozenset)
 _TIMES = {zone: Shape(Real.TIME, detail=zone) for zone in ("naive", "utc", "fixed", "named")}
 
 
+def is_relativedelta(cls: object) -> bool:
+    """Whether it is that class of the package dateutil."""
+    return is_a(cls, "dateutil.relativedelta", "relativedelta")
+
+
 def name_in_psdb(value: Any) -> str | None:
     """Returns how PSDB writes a function, a type or a module, if it has it."""
     if name := _NAMES.get(id(value)):
         return name
+    if is_relativedelta(value) and value.__name__ == "relativedelta":
+        return "relativedelta"
     if isinstance(value, type) and issubclass(value, Real.DATE) and type(value) is not type:
         # A stand-in of freezegun takes the values of the real class as its own.
         real = Real.TIME if issubclass(value, Real.TIME) else Real.DATE
@@ -217,7 +227,9 @@ def of_value(value: Any) -> Shape:
         parts = (_of_items(value) if value else NO_KEYS, _of_items(value.values()))
         return Shape(dict, parts, detail="defaults" if hasattr(cls, "__missing__") else "")
 
-    for base in (timedelta, timezone, range, re.Pattern):
+    if is_relativedelta(cls):
+        return MONTHS
+    for base in (timedelta, timezone, ZoneInfo, range, re.Pattern):
         if isinstance(value, base):
             return Shape(base)
     if is_a(cls, "numpy", "number") or is_a(cls, "numpy", "bool_"):
@@ -378,7 +390,8 @@ def _of_class(cls: type) -> Shape | None:
 def _of_item(value: object) -> Shape:
     """Inside a collection, everything is in its stored form."""
     shape = of_value(value)
-    return UNKNOWN if shape.kind in (Named, timedelta, timezone, range, re.Pattern) else shape
+    is_live = shape.kind in (Named, timedelta, timezone, ZoneInfo, range, re.Pattern)
+    return UNKNOWN if is_live else shape
 
 
 def _of_items(values: Iterable[object]) -> Shape:

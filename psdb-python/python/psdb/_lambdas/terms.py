@@ -41,7 +41,7 @@ Encode = Callable[[Any], object]
 RESERVED = frozenset(
     """len min max sum any all abs round sorted reversed isinstance enumerate zip map filter range
     str int float bool list dict set tuple type math re datetime date timedelta timezone
-    now""".split()
+    now ZoneInfo relativedelta""".split()
 )
 
 #: The kinds whose live form is not their stored form.

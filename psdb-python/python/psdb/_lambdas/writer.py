@@ -16,7 +16,9 @@ from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Se
 from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
+from zoneinfo import ZoneInfo
 
+from .._errors import InvalidQuery
 from .._models import is_model, is_typed_dict
 from .._names import alias_table
 from .._values import OWN_FIELDS, Real
@@ -232,6 +234,11 @@ class Writer(FieldReader):
             raise _foreign_value(node.label, value)
         if shape.kind is Named:
             return Term(f"({shape.detail})", shape)
+        if shape == shapes.MONTHS:
+            months, days = encoded(_months), encoded(_days)
+            return Term(f"relativedelta(months={months}, days={days})", DURATION)
+        if shape.kind is ZoneInfo:
+            return Term(f"ZoneInfo({encoded(_zone_name)})", COMPUTED)
         if shape.kind is timedelta:
             return Term(f"timedelta(microseconds={encoded(_microseconds)})", shape)
         if shape.kind is timezone:
@@ -822,7 +829,7 @@ def _foreign_value(name: str, value: object) -> Refusal:
     if callable(value):
         return _Placed(str(foreign_call(name)))
     if isinstance(value, tzinfo):
-        advice = "PSDB has no named time zones, so use UTC or timezone(timedelta(hours=-5))"
+        advice = 'use UTC, timezone(timedelta(hours=-5)) or ZoneInfo("Europe/Paris")'
     elif isinstance(value, Iterator) or hasattr(value, "__len__"):
         advice = "make it a list, a set or a dict before the query"
     else:
@@ -832,6 +839,22 @@ def _foreign_value(name: str, value: object) -> Refusal:
 
 def _microseconds(value: timedelta) -> int:
     return value // timedelta.resolution
+
+
+def _months(distance: Any) -> int:
+    return int(12 * distance.years + distance.months)
+
+
+def _days(distance: Any) -> int:
+    if distance != type(distance)(months=_months(distance), days=int(distance.days)):
+        raise InvalidQuery(f"PSDB has only years, months and whole days of {distance!r}")
+    return int(distance.days)
+
+
+def _zone_name(zone: ZoneInfo) -> str:
+    if zone.key is None:
+        raise InvalidQuery("PSDB knows a time zone by its name, and this one has none")
+    return zone.key
 
 
 def _offset(zone: timezone) -> int:
