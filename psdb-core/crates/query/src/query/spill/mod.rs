@@ -5,21 +5,25 @@
 //!            └───── at the end: a last run, in memory if it is small ─┴─► merge ─► pages
 //! ```
 //! - `records`: keys with values, and their merge. `key`: bytes that sort as values do.
-//! - `sorter`: makes the runs. `runs`: keeps and merges them.
+//! - `sorter`: makes the runs. `runs`: keeps and merges them. `blocks`: their parts.
+//! - `spool`: keeps records in their order, for a window.
 //!
-//! Sorts, groups and samples all are sorts of records, so they spill in the same way.
+//! Sorts, groups, windows and samples all are sorts of records, so they spill in the same way.
 
+mod blocks;
 pub(super) mod key;
 mod records;
 mod runs;
 mod sorter;
+mod spool;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use records::append;
 pub use records::{Merger, Records};
+pub(crate) use records::{Record, append};
 pub(super) use runs::{Runs, Sorted};
 pub(super) use sorter::Sorter;
+pub(super) use spool::{Spool, SpoolReader};
 
 /// About how many bytes of records are passed on at once.
 #[doc(hidden)]

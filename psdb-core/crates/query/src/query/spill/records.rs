@@ -45,7 +45,7 @@ pub(crate) fn append(out: &mut Vec<u8>, key: &[u8], value: &[&[u8]]) {
 impl Record<'_> {
     /// The record with which `bytes` begin.
     #[inline]
-    pub(super) fn first(bytes: &[u8]) -> Option<Record<'_>> {
+    pub(crate) fn first(bytes: &[u8]) -> Option<Record<'_>> {
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
         let lengths = u64::from_le_bytes(*header);
         let (key, rest) = rest.split_at_checked(lengths as u32 as usize)?;
@@ -87,8 +87,20 @@ impl Records {
         (Records::new(self.bytes.slice(start..self.at)), taken)
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.peek().is_none()
+    }
+
+    /// The same records with one more byte in front of each key.
+    pub fn with_prefix(mut self, prefix: u8) -> Records {
+        let (mut out, mut key) = (Vec::with_capacity(self.bytes.len()), vec![prefix]);
+        while let Some(record) = self.take() {
+            key.truncate(1);
+            key.extend_from_slice(record.key);
+            append(&mut out, &key, &[record.value]);
+        }
+        Records::new(out)
     }
 }
 

@@ -2,45 +2,29 @@
 //!
 //! A run is a list of blocks, and a merge holds one block of each run. If these would not fit into
 //! memory together, some runs are merged into longer ones first.
-//!
-//! If a block cannot be written, it stays in memory, up to [`FALLBACK_FACTOR`] times the memory of
-//! a sort. So a full disk only fails queries that are large.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use super::PAGE_BYTES;
+use super::blocks::{Block, BlockWriter};
 use super::records::{Merger, Records};
-use crate::env::{Env, TemporaryFile};
+use crate::env::Env;
 use crate::query::Meter;
 use crate::types::Result;
-
-/// A merge of full runs reads this many at once.
-const MERGED_RUNS: usize = 256;
-const FALLBACK_FACTOR: usize = 4;
 
 /// Fills a block with the next records of a run, until it has this many bytes.
 type Fill<'f> = dyn FnMut(&mut Vec<u8>, usize) -> Result<()> + 'f;
 
 /// Sorted runs that are not merged yet.
 pub(crate) struct Runs {
-    env: Env,
     unmerged: VecDeque<Run>,
-    file: Option<Arc<TemporaryFile>>,
-    /// The bytes of the blocks in memory.
-    held_bytes: usize,
-    spilled_bytes: u64,
+    writer: BlockWriter,
 }
 
 #[derive(Default)]
 struct Run {
     blocks: VecDeque<Block>,
     largest_bytes: usize,
-}
-
-enum Block {
-    InMemory(Vec<u8>),
-    OnDisk { file: Arc<TemporaryFile>, offset: u64, len: usize, checksum: u32 },
 }
 
 /// Records in the order of their keys.
@@ -55,13 +39,7 @@ pub(crate) struct Sorted {
 
 impl Runs {
     pub(crate) fn new(env: &Env) -> Runs {
-        Runs {
-            env: env.clone(),
-            unmerged: VecDeque::new(),
-            file: None,
-            held_bytes: 0,
-            spilled_bytes: 0,
-        }
+        Runs { unmerged: VecDeque::new(), writer: BlockWriter::new(env) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -70,7 +48,7 @@ impl Runs {
 
     /// Adds a run, which ends with the first empty block.
     pub(super) fn add(&mut self, spills: bool, fill: &mut Fill<'_>) -> Result<()> {
-        let block_bytes = (self.env.sort_memory_bytes() / MERGED_RUNS).clamp(64, 64 << 10);
+        let block_bytes = self.writer.block_bytes();
         let mut run = Run::default();
         let mut bytes = Vec::new();
         loop {
@@ -80,41 +58,22 @@ impl Runs {
                 break;
             }
             run.largest_bytes = run.largest_bytes.max(bytes.len());
-
-            let room = FALLBACK_FACTOR * self.env.sort_memory_bytes();
-            run.blocks.push_back(match spills.then(|| self.write(&bytes)) {
-                Some(Ok(block)) => block,
-                Some(Err(error)) if self.held_bytes + bytes.len() > room => return Err(error),
-                _ => {
-                    self.held_bytes += bytes.len();
-                    Block::InMemory(bytes.clone())
-                }
-            });
+            run.blocks.push_back(self.writer.keep(&bytes, spills)?);
         }
         self.unmerged.extend((!run.blocks.is_empty()).then_some(run));
         Ok(())
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<Block> {
-        let file = match &self.file {
-            Some(file) => file.clone(),
-            None => self.file.insert(Arc::new(self.env.temporary_file()?)).clone(),
-        };
-        let offset = file.append(bytes)?;
-        self.spilled_bytes += bytes.len() as u64;
-        Ok(Block::OnDisk { file, offset, len: bytes.len(), checksum: crc32fast::hash(bytes) })
-    }
-
     /// Adds the runs of another part of the same sort.
     pub(crate) fn join(&mut self, other: Runs) {
         self.unmerged.extend(other.unmerged);
-        self.held_bytes += other.held_bytes;
-        self.spilled_bytes += other.spilled_bytes;
+        self.writer.held_bytes += other.writer.held_bytes;
+        self.writer.spilled_bytes += other.writer.spilled_bytes;
     }
 
     /// The first `limit` records of all runs, and how many bytes were written to disk for them.
     pub(crate) fn merge(mut self, limit: Option<u64>, meter: &Meter) -> Result<(Sorted, u64)> {
-        let (limit, room) = (limit.unwrap_or(u64::MAX), 2 * self.env.sort_memory_bytes());
+        let (limit, room) = (limit.unwrap_or(u64::MAX), 2 * self.writer.env.sort_memory_bytes());
         // The runs that are still to be merged in this pass. Each pass writes a file of its own, so
         // that the file before is deleted.
         let mut pass = 0_usize;
@@ -126,12 +85,12 @@ impl Runs {
             };
             let count = self.unmerged.iter().take_while(fit).count().max(2);
             if count >= self.unmerged.len() {
-                let sorted = Sorted::of(self.unmerged.into(), limit, self.held_bytes)?;
-                return Ok((sorted, self.spilled_bytes));
+                let sorted = Sorted::of(self.unmerged.into(), limit, self.writer.held_bytes)?;
+                return Ok((sorted, self.writer.spilled_bytes));
             }
 
             if pass == 0 {
-                (pass, self.file) = (self.unmerged.len(), None);
+                (pass, self.writer.file) = (self.unmerged.len(), None);
             }
             pass = pass.saturating_sub(count);
             let mut some = Sorted::of(self.unmerged.drain(..count).collect(), limit, 0)?;
@@ -146,13 +105,7 @@ impl Runs {
 impl Run {
     /// Its next block, which is empty after the last.
     fn next(&mut self) -> Result<Records> {
-        Ok(Records::new(match self.blocks.pop_front() {
-            None => Vec::new(),
-            Some(Block::InMemory(bytes)) => bytes,
-            Some(Block::OnDisk { file, offset, len, checksum }) => {
-                file.read(offset, len, checksum)?
-            }
-        }))
+        self.blocks.pop_front().map_or_else(|| Ok(Records::default()), |block| block.read())
     }
 }
 
