@@ -69,7 +69,7 @@ pub use feed::{
     UndoAction, UndoReport, Watch,
 };
 pub use migration::{Migration, MigrationInfo, MigrationSummary};
-pub use pipeline::{Pipeline, PipelineCursor};
+pub use pipeline::{DocumentFile, Pipeline, PipelineCursor};
 pub use read::count::Count;
 pub use read::cursor::{Cursor, ResultStream, SelectedCursor};
 pub use read::find::{Find, Select};

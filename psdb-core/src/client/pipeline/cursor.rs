@@ -40,6 +40,8 @@ struct Page {
 struct Pager {
     last: Box<dyn Stage>,
     notes: Notes,
+    /// What was reported before its stages began.
+    before: Report,
     env: Env,
     /// That of each page.
     timeout: Duration,
@@ -76,7 +78,8 @@ impl Pager {
         while records.as_ref().is_some_and(Records::is_empty) {
             records = self.last.next(deadline).await?;
         }
-        let report = self.last.report();
+        let mut report = self.before.clone();
+        report.add_later(&self.last.report());
         let notes = if records.is_none() { self.notes.of(&report).await? } else { Vec::new() };
         Ok(Page { records, report, notes })
     }
@@ -85,12 +88,12 @@ impl Pager {
 impl Results {
     pub(super) fn new(
         last: Box<dyn Stage>,
-        notes: Notes,
+        (notes, before): (Notes, Report),
         (env, timeout): (Env, Duration),
         age: Duration,
     ) -> Results {
         let report = last.report();
-        let pager = Pager { last, notes, env, timeout, ahead: None };
+        let pager = Pager { last, notes, before, env, timeout, ahead: None };
         let pages = unfold(pager, |mut pager| async move { Some((pager.next().await, pager)) });
         let pages = Some(Mutex::new(pages.boxed()));
         Results { pages, page: Records::default(), report, notes: Vec::new(), age }
@@ -117,6 +120,16 @@ impl Results {
             self.page = page;
             Ok(true)
         })
+    }
+
+    /// The next records; `None` after the last.
+    pub(super) async fn next_page(&mut self) -> Result<Option<Records>> {
+        Ok(self.turn_page().await?.then(|| std::mem::take(&mut self.page)))
+    }
+
+    /// Adds its counts and notes to those of the pipeline around it.
+    pub(super) fn add_to(&self, report: &mut Report) {
+        report.add_inner(&self.report, &self.notes);
     }
 
     pub(in crate::client) async fn next(&mut self) -> Result<Option<Value>> {

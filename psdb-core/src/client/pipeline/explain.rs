@@ -1,7 +1,8 @@
 //! The plan of a pipeline as one tree: how each shard finds its documents, then the steps on the
 //! shards, the merge, and the steps in the client.
 
-use super::prepare::Request;
+use super::prepare::{Prepared, Request};
+use super::reader::Reader;
 use crate::client::read::explain::branches;
 use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::query_handle::QueryHandle;
@@ -18,14 +19,14 @@ impl Request {
         Box::pin(async move {
             let env = self.database.router().env();
             let begun = env.instant();
-            let (source, plan) = self.prepare(analyze).await?;
+            let Prepared { source, plan, before } = self.prepare(analyze).await?;
             if !analyze {
-                return self.tree(plan, None).await;
+                return source.tree(&plan, None).await;
             }
 
             let mut reading = plan.clone();
             reading.steps.retain(|(_, step)| !matches!(step, Planned::Insert(_)));
-            let mut results = source.start(reading).await?;
+            let mut results = source.start(reading, before).await?;
             while results.turn_page().await? {}
             let took = env.instant().elapsed_since(begun);
 
@@ -39,14 +40,13 @@ impl Request {
                 .fact("micros", Value::Int(took.as_micros() as i128))
                 .fact("skipped", skipped.into())
                 .fact("spilled_bytes", spilled_bytes.into());
-            Ok(analyzed.over([self.tree(plan, Some(&results.report)).await?]))
+            Ok(analyzed.over([source.tree(&plan, Some(&results.report)).await?]))
         })
     }
+}
 
-    async fn tree(&self, plan: Plan, report: Option<&Report>) -> Result<PlanTree> {
-        let mut rest = plan.clone();
-        let segment = rest.next_segment(true);
-        let on_shards = plan.steps.len() - rest.steps.len();
+impl Reader {
+    async fn tree(&self, plan: &Plan, report: Option<&Report>) -> Result<PlanTree> {
         let step = |at: usize| {
             let (Label { number, .. }, step) = &plan.steps[at];
             let mut tree = step.tree().fact("number", u32::from(*number).into());
@@ -58,13 +58,32 @@ impl Request {
             tree
         };
 
-        let mut inputs = self.shard_plans(&segment).await?;
-        for at in 0..on_shards {
+        let (mut inputs, mut on_shards) = (Vec::new(), 0);
+        if self.has_shards(plan) {
+            let mut rest = plan.clone();
+            let segment = rest.next_segment(true);
+            on_shards = plan.steps.len() - rest.steps.len();
+            inputs = self.shard_plans(&segment).await?;
+            for at in 0..on_shards {
+                inputs = vec![step(at).over(inputs)];
+            }
+            let first =
+                segment.limit.map(|limit| format!("the first {limit} ")).unwrap_or_default();
+            let merge =
+                PlanTree::new("merge", format!("merge {first}from the shards, in the client"));
+            inputs = vec![merge.over(inputs)];
+        } else if plan.reads_documents() {
+            inputs.push(PlanTree::new("file", format!("read {}", self.database.name())));
+        }
+
+        for at in on_shards..plan.steps.len() {
+            if let Planned::Union(branch) = &plan.steps[at].1 {
+                let other = self.sibling(&branch.database);
+                inputs.push(Box::pin(other.tree(&branch.plan, None)).await?);
+            }
             inputs = vec![step(at).over(inputs)];
         }
-        let first = segment.limit.map(|limit| format!("the first {limit} ")).unwrap_or_default();
-        let merge = PlanTree::new("merge", format!("merge {first}from the shards, in the client"));
-        Ok((on_shards..plan.steps.len()).fold(merge.over(inputs), |tree, at| step(at).over([tree])))
+        Ok(inputs.remove(0))
     }
 
     /// How the shards find their documents.

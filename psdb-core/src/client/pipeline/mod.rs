@@ -1,6 +1,8 @@
 //! A pipeline with its steps, before it runs.
 //!
-//! - `prepare`: checks it, and decides how each join finds its documents. `explain`: shows that.
+//! - `prepare`: checks it, and decides where each step runs. `joins`: how each join finds its
+//!   documents. `explain`: shows that.
+//! - `reader`: a database or a file. `sources`: the stages for values, files and unions.
 //! - `shards`: merges what the shards return. `rerun`: asks them again after damage.
 //! - `stages`: the steps that run in the client.
 //! - `cursor`: the results. `insert`: writes them to a database.
@@ -10,14 +12,19 @@
 mod cursor;
 mod explain;
 mod insert;
+mod joins;
 mod notes;
 mod prepare;
+mod reader;
 mod rerun;
 mod shards;
+mod sources;
 mod stages;
 
 use std::future::{Future, IntoFuture};
+use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -26,9 +33,11 @@ use serde::de::DeserializeOwned;
 pub use cursor::PipelineCursor;
 pub(super) use cursor::Results;
 pub(super) use prepare::Request;
+pub use reader::DocumentFile;
 
+use super::Client;
 use super::database::Database;
-use crate::query::pipeline::{Join, PipelineSpec, SortKey, Step, Summary};
+use crate::query::pipeline::{Join, PipelineSpec, SortKey, Step, Subpipeline, Summary, Window};
 use crate::query::{Lambda, PlanTree};
 use crate::types::{Result, Value};
 
@@ -72,7 +81,24 @@ impl<T> Database<T> {
     /// ```
     pub fn pipeline(&self) -> Pipeline {
         let (database, spec) = (self.untyped(), PipelineSpec::default());
-        Pipeline { request: Request { database, spec, max_age: None }, read: Ok }
+        Pipeline { request: Request { database, spec, max_age: None, files: Vec::new() }, read: Ok }
+    }
+}
+
+impl Client {
+    /// Starts a pipeline on these values. It needs no database.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidDocument`] for a value that is not JSON.
+    pub fn pipeline_of<S: Serialize>(&self, values: &[S]) -> Result<Pipeline> {
+        let values = values.iter().map(Value::from_serialize).collect::<Result<_>>()?;
+        Ok(self.database("").pipeline().step(Step::Values(values)))
+    }
+
+    /// Starts a pipeline on these integers. It needs no database. [`Step::Range`] has more options.
+    pub fn pipeline_of_range(&self, Range { start, end }: Range<i64>) -> Pipeline {
+        self.database("").pipeline().step(Step::Range { start, end, step: 1, name: None })
     }
 }
 
@@ -86,6 +112,13 @@ impl<V> Pipeline<V> {
     /// Replaces its steps, its parameters and its strictness with those of `spec`.
     pub fn described_by(mut self, spec: PipelineSpec) -> Self {
         self.request.spec = spec;
+        self
+    }
+
+    /// Lets `name` stand for a file wherever the pipeline names a database to read.
+    #[doc(hidden)]
+    pub fn with_file(mut self, name: &str, file: Arc<dyn DocumentFile>) -> Self {
+        self.request.files.push((name.to_owned(), file));
         self
     }
 
@@ -128,6 +161,43 @@ impl<V> Pipeline<V> {
     /// Replaces the results with one for each group, in the order of the keys.
     pub fn group(self, summary: Summary) -> Self {
         self.step(Step::Group(summary))
+    }
+
+    /// Adds fields that depend on the neighbours of each result.
+    ///
+    /// ```
+    /// use psdb_core::query::pipeline::{Frame, Function, Window};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # let cluster = psdb_core::Cluster::memory().await?;
+    /// let sales = cluster.client().pipeline_of(&[json!({"n": 5}), json!({"n": 2})])?;
+    /// let sum = Function::Sum("lambda d: d['n']".into());
+    /// let totals = sales.window(Window::all().aggregate("total", sum, Frame::RUNNING));
+    /// let totals: Vec<u32> = totals.select("lambda d: d['total']").typed().await?.try_collect().await?;
+    /// assert_eq!(totals, [5, 7]);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn window(self, window: Window) -> Self {
+        self.step(Step::Window(window))
+    }
+
+    /// Returns the results of `other` after its own.
+    ///
+    /// Only the database, the steps and the parameters of `other` count. It runs with the client,
+    /// the transaction and the strictness of this pipeline.
+    pub fn union<U>(mut self, other: Pipeline<U>) -> Self {
+        let inner = self.request.adopt(other.request);
+        self.step(Step::Union(inner))
+    }
+
+    /// Makes the only result of `other` the parameter `name` of all later steps ([`Step::Let`]).
+    /// `other` runs as for [`Pipeline::union`].
+    pub fn let_value<U>(mut self, name: &str, other: Pipeline<U>) -> Self {
+        let value = self.request.adopt(other.request);
+        self.step(Step::Let { name: name.to_owned(), value })
     }
 
     /// Sorts by the first key, then by the next. Equal results keep their order.
@@ -196,6 +266,15 @@ impl<V> Pipeline<V> {
     /// As [`Pipeline::explain`], and as for running it.
     pub async fn analyze(self) -> Result<PlanTree> {
         self.request.explain(true).await
+    }
+}
+
+impl Request {
+    /// Takes over the parameters and the files of a pipeline that becomes a part of a step.
+    fn adopt(&mut self, inner: Request) -> Subpipeline {
+        self.spec.parameters.add_all(inner.spec.parameters);
+        self.files.extend(inner.files);
+        Subpipeline::new(inner.database.name(), inner.spec.steps)
     }
 }
 

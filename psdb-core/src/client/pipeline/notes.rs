@@ -1,7 +1,7 @@
 //! Makes the notes of a pipeline after its last result. For a join without any match, that takes a
 //! look at the other database.
 
-use super::prepare::{Reader, next_document};
+use super::reader::Reader;
 use crate::client::scope::Scope;
 use crate::query::pipeline::{JoinedField, Noting, Plan, Report};
 use crate::types::{Error, Result};
@@ -19,11 +19,11 @@ pub(super) struct Notes {
 impl Notes {
     pub(super) fn new(source: &Reader, plan: &Plan) -> Notes {
         // A transaction has not read what only a note needs.
-        let source = Reader { database: source.database.in_scope(Scope::Plain), ..*source };
+        let source = Reader { database: source.database.in_scope(Scope::Plain), ..source.clone() };
         Notes { source, noting: Noting::of(plan), is_strict: plan.strict }
     }
 
-    /// The notes for the final counts. A strict pipeline fails with the first.
+    /// The notes for the final counts. A strict pipeline fails with the first about its own steps.
     pub(super) async fn of(&self, report: &Report) -> Result<Vec<String>> {
         let mut notes = self.noting.of_fields(report);
         for (join, keys) in self.noting.unmatched(report) {
@@ -31,10 +31,11 @@ impl Notes {
             let values = Box::pin(self.kinds_in(&join, keys)).await;
             notes.extend(values.ok().and_then(|values| join.note(keys, values)));
         }
-        match notes.first() {
-            Some(note) if self.is_strict => Err(Error::InvalidRequest { reason: note.clone() }),
-            _ => Ok(notes),
+        if let Some(note) = notes.first().filter(|_| self.is_strict) {
+            return Err(Error::InvalidRequest { reason: note.clone() });
         }
+        let of_files = self.source.files.iter().flat_map(|(_, file)| file.take_notes());
+        Ok(of_files.chain(report.notes().iter().cloned()).chain(notes).collect())
     }
 
     /// The kinds of the first values in the field of a join, up to one of the `wanted` kinds.
@@ -43,7 +44,7 @@ impl Notes {
         let (mut kinds, mut count) = (0, 0);
         while count < SAMPLE_VALUES
             && kinds & wanted == 0
-            && let Some(document) = next_document(&mut documents).await?
+            && let Some(document) = documents.next().await?
         {
             (kinds, count) = (kinds | join.kind_in(&document), count + 1);
         }

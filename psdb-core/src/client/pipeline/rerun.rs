@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::prepare::Reader;
+use super::reader::Reader;
 use super::shards::Shards;
 use super::stages::{Deadline, Stage};
 use crate::client::read::returned::Returned;

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::prepare::Reader;
+use super::reader::Reader;
 use super::stages::{Cancel, Deadline, Stage, compute};
 use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::query_handle::QueryHandle;
@@ -18,7 +18,7 @@ use crate::env::Task;
 use crate::protocol::RecordPage;
 use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::query::PendingDocuments;
-use crate::query::pipeline::{End, PartRun, Report, Segment, ShardPart, check_rows};
+use crate::query::pipeline::{End, PartRun, Report, Segment, ShardPart};
 use crate::query::spill::{Merger, PAGE_BYTES, Records};
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, Outcome, Result, ShardId};
@@ -28,8 +28,8 @@ pub(super) struct Shards {
     router: Arc<Router>,
     timeout: Duration,
     handle: QueryHandle,
-    /// Whether the records have rows, and not parts of groups.
-    has_rows: bool,
+    /// What makes the records.
+    end: End,
     parts: Vec<Part>,
     own: Option<OwnPart>,
     merger: Merger,
@@ -58,7 +58,7 @@ struct OwnPart {
 impl Shards {
     /// Starts a segment on all shards. Also returns how old their states may be.
     pub(super) async fn ask(source: &Reader, segment: &Segment) -> Result<(Shards, Duration)> {
-        let Reader { database, max_age } = source;
+        let Reader { database, max_age, .. } = source;
         let (router, timeout) = (database.router().clone(), database.timeout());
         let own = database.own_writes().await?;
         let hidden = own.as_ref().map(|own| own.after.ids()).unwrap_or_default();
@@ -71,10 +71,9 @@ impl Shards {
         });
         let answers = asked.await?;
 
-        let has_rows = !matches!(segment.end.1, End::Group(_));
+        let end = segment.end.1.clone();
         let (parts, merger, empty) = Default::default();
-        let mut shards =
-            Shards { router, timeout, handle, has_rows, parts, own: None, merger, empty };
+        let mut shards = Shards { router, timeout, handle, end, parts, own: None, merger, empty };
         let mut oldest = Duration::ZERO;
         for ShardAnswer { shard, response, age, at } in answers {
             shards.parts.push(Part {
@@ -107,8 +106,8 @@ impl Shards {
         let part = &mut self.parts[number];
         let RecordPage { records, cursor, report } = page;
         let records = Records::new(records);
-        if self.has_rows && !self.router.is_within_process() {
-            check_rows(records.clone())?;
+        if !self.router.is_within_process() {
+            self.end.check(records.clone())?;
         }
 
         (part.cursor, part.report) = (cursor, report);

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::prepare::{Reader, next_document};
+use super::reader::Reader;
 use crate::env::{Env, Instant, timeout_at};
 use crate::query::Meter;
-use crate::query::pipeline::{Grouping, Label, Progress, Reducer, Report, Runner, Segment};
+use crate::query::pipeline::{
+    Grouping, Label, Lookup, Progress, Reducer, Report, Runner, Segment, WindowProgress,
+    WindowReader, Windowing,
+};
 use crate::query::spill::Records;
 use crate::transport::BoxFuture;
-use crate::types::{Error, Outcome, Result, Value};
+use crate::types::{Error, Outcome, Result};
 
 /// When a page has to be ready, and how long its caller has waited by then.
 pub(super) type Deadline = (Instant, Duration);
@@ -31,7 +34,7 @@ pub(super) trait Stage: Send {
 pub(super) struct Cancel(Arc<AtomicBool>);
 
 /// Skips, limits and counts the results of a step.
-pub(super) struct Window {
+pub(super) struct Slice {
     /// `None` when no more is needed.
     input: Option<Box<dyn Stage>>,
     step: u8,
@@ -54,6 +57,15 @@ pub(super) struct Computing {
     source: Reader,
     /// `None` while it computes.
     runner: Option<Box<Runner>>,
+    _cancel: Cancel,
+}
+
+/// Computes the functions of a window.
+pub(super) struct Windowed {
+    input: Box<dyn Stage>,
+    env: Env,
+    /// `None` while it computes.
+    reader: Option<Box<WindowReader>>,
     _cancel: Cancel,
 }
 
@@ -84,13 +96,18 @@ impl Drop for Cancel {
     }
 }
 
-impl Window {
-    pub(super) fn new(input: Box<dyn Stage>, step: u8, skip: u64, limit: u64) -> Window {
-        Window { input: Some(input), step, skip, left: limit, report: Report::default() }
+impl Slice {
+    pub(super) fn new(input: Box<dyn Stage>, step: u8, skip: u64, limit: u64) -> Slice {
+        Slice { input: Some(input), step, skip, left: limit, report: Report::default() }
+    }
+
+    /// One that only counts.
+    pub(super) fn counting(input: Box<dyn Stage>, step: &Label) -> Box<dyn Stage> {
+        Box::new(Slice::new(input, step.number, 0, u64::MAX))
     }
 }
 
-impl Stage for Window {
+impl Stage for Slice {
     fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>> {
         Box::pin(async move {
             let Some(input) = self.input.as_mut().filter(|_| self.left > 0) else {
@@ -146,7 +163,7 @@ impl Stage for Reducing {
 impl Computing {
     pub(super) fn new(input: Box<dyn Stage>, source: &Reader, segment: Segment) -> Computing {
         let cancel = Cancel::default();
-        let runner = Runner::new(segment, source.database.router().env(), cancel.meters()());
+        let runner = Runner::new(segment, &source.env, cancel.meters()());
         Computing { input, source: source.clone(), runner: Some(Box::new(runner)), _cancel: cancel }
     }
 }
@@ -154,7 +171,7 @@ impl Computing {
 impl Stage for Computing {
     fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>> {
         Box::pin(async move {
-            let env = self.source.database.router().env();
+            let env = &self.source.env;
             while let Some(mut runner) = self.runner.take() {
                 let (progress, runner) =
                     compute(env, deadline, move || (runner.advance(), runner)).await?;
@@ -163,7 +180,7 @@ impl Stage for Computing {
                     Progress::Output(page) => return Ok(Some(page)),
                     Progress::Finished => break,
                     Progress::NeedsInput => runner.feed(self.input.next(deadline).await?),
-                    Progress::NeedsMatches(keys) => look_up(&self.source, runner, keys).await?,
+                    Progress::NeedsMatches(lookup) => look_up(&self.source, runner, lookup).await?,
                 }
             }
             Ok(None)
@@ -177,14 +194,50 @@ impl Stage for Computing {
     }
 }
 
-/// Gives a join the documents that have these keys.
-async fn look_up(source: &Reader, runner: &mut Runner, keys: Vec<Value>) -> Result<()> {
-    let count = keys.len();
-    let Some((label, database, filter)) = runner.lookup_of(keys) else { return Ok(()) };
+impl Windowed {
+    pub(super) fn new(
+        input: Box<dyn Stage>,
+        label: Label,
+        window: Windowing,
+        env: &Env,
+    ) -> Windowed {
+        let cancel = Cancel::default();
+        let reader = WindowReader::new(label, window, env, cancel.meters()());
+        Windowed { input, env: env.clone(), reader: Some(Box::new(reader)), _cancel: cancel }
+    }
+}
+
+impl Stage for Windowed {
+    fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>> {
+        Box::pin(async move {
+            while let Some(mut reader) = self.reader.take() {
+                let (progress, reader) =
+                    compute(&self.env, deadline, move || (reader.advance(), reader)).await?;
+                let reader = self.reader.insert(reader);
+                match progress? {
+                    WindowProgress::Output(page) => return Ok(Some(page)),
+                    WindowProgress::NeedsInput => reader.feed(self.input.next(deadline).await?),
+                    WindowProgress::Finished => break,
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    fn report(&self) -> Report {
+        let mut report = self.input.report();
+        report.spilled_bytes += self.reader.as_ref().map_or(0, |reader| reader.spilled_bytes());
+        report
+    }
+}
+
+/// Gives a join the documents that it asks for.
+async fn look_up(source: &Reader, runner: &mut Runner, lookup: Lookup) -> Result<()> {
+    let Lookup { label, database, filter } = lookup;
     let found = async {
         let mut matches = source.sibling(&database).find(Some(filter)).await?;
-        while let Some(document) = next_document(&mut matches).await?
-            && runner.add_match(document, count)?
+        while let Some(document) = matches.next().await?
+            && runner.add_match(document)?
         {}
         Ok(())
     };

@@ -211,7 +211,20 @@ impl Parameters {
         }
     }
 
-    fn set_converted(&mut self, name: &str, value: Result<Value>) {
+    /// Sets the values of `other` too. A name with two different values makes the request fail.
+    #[doc(hidden)]
+    pub fn add_all(&mut self, other: Parameters) {
+        self.mistake = self.mistake.take().or(other.mistake);
+        for (name, value) in other.values {
+            if value_in(&self.values, &name).is_some_and(|own| *own != value) {
+                let reason = format!("the parameter '{name}' has two different values");
+                self.mistake.get_or_insert(Box::new(Error::InvalidRequest { reason }));
+            }
+            self.set_converted(&name, Ok(value));
+        }
+    }
+
+    pub(super) fn set_converted(&mut self, name: &str, value: Result<Value>) {
         match (value, self.values.binary_search_by(|(known, _)| known.as_str().cmp(name))) {
             (Ok(value), Ok(at)) => self.values[at].1 = value,
             (Ok(value), Err(at)) => self.values.insert(at, (name.to_owned(), value)),

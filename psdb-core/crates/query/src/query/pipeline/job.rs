@@ -5,11 +5,11 @@
 //! than the memory of a sort.
 
 use super::group::Grouper;
-use super::join;
 use super::named_fields::Unseen;
 use super::report::Report;
 use super::row::{Row, with_field};
 use super::segment::{Action, Call, End, Joining, Label, Segment};
+use super::window::Recorder;
 use crate::codec::document::Builder;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
@@ -79,6 +79,7 @@ struct Shared {
     unnested: (usize, usize),
     builder: Builder,
     grouper: Grouper,
+    recorder: Recorder,
     sorter: Sorter,
 }
 
@@ -129,6 +130,7 @@ impl Job {
             unnested: (0, 0),
             builder: Builder::default(),
             grouper: Grouper::new(env.sort_memory_bytes(), segment.named.is_some()),
+            recorder: Recorder::new(&segment.end.1),
             sorter: Sorter::new(env, segment.limit),
         };
         let steps = (0..segment.steps.len()).map(state).collect();
@@ -138,6 +140,15 @@ impl Job {
     /// Says whether the rows come in the order of their places. Those of an index do not.
     pub(super) fn in_order(mut self, is_in_order: bool) -> Job {
         self.shared.is_in_order = is_in_order;
+        self
+    }
+
+    /// Keeps the `_id` of each row, which names it in messages if its origin is no document.
+    pub(super) fn keeping_ids(mut self) -> Job {
+        for needed in self.steps.iter_mut().filter_map(|step| step.needed.as_mut()) {
+            needed.retain(|field| *field.name != *"_id");
+            needed.push(FieldName::new("_id".into()));
+        }
         self
     }
 
@@ -360,17 +371,20 @@ impl Pass<'_> {
         state: &mut StepState,
         next: &mut Next<'_, Self>,
     ) -> Flow {
-        let key = join.key.present(row.value, self.meter)?;
-        let fields = row.fields()?;
-        let matches = key.and_then(|key| {
-            self.shared.key.clear();
-            join::write_key(&key, &mut self.shared.key);
-            state.watch.unseen.key_kinds |= key.kind();
-            join.table.matches(&self.shared.key)
-        });
-        let matches = matches.unwrap_or_default();
+        self.shared.key.clear();
+        let mut first_kind = None;
+        let has_key = join.write_key((row.value, self.meter), &mut self.shared.key, |value| {
+            first_kind.get_or_insert(value.kind());
+        })?;
+        let matches = has_key.then(|| join.table.matches(&self.shared.key));
+        let matches = matches.flatten().unwrap_or_default();
+        state.watch.unseen.key_kinds |= first_kind.filter(|_| has_key).unwrap_or(0);
         state.watch.unseen.has_matched |= !matches.is_empty();
+        if let Some(exists) = join.exists {
+            return Ok(if exists == matches.is_empty() { Ok(()) } else { next(self, row) }?);
+        }
 
+        let fields = row.fields()?;
         state.credit += JOINED_PER_ROW as i64 - matches.len() as i64;
         if state.credit < 0
             && state.credit.unsigned_abs() > JOINED_RESULTS.saturating_add(join.others)
@@ -426,7 +440,7 @@ impl Pass<'_> {
 
     #[inline]
     fn record(&mut self, row: Row<'_>, count: Option<u64>) -> Flow {
-        let Shared { is_in_order, positions, key, builder, grouper, sorter, .. } =
+        let Shared { is_in_order, positions, key, builder, grouper, recorder, sorter, .. } =
             &mut *self.shared;
         let place = Place { origin: self.origin, positions, is_in_order: *is_in_order };
         key.clear();
@@ -434,12 +448,11 @@ impl Pass<'_> {
             End::Group(grouping) => {
                 return grouper.add(grouping, (place, row, count), sorter, self.meter);
             }
+            End::Window(window) => return recorder.add(window, (place, row), sorter, self.meter),
             End::Pass => self.meter.copied(0)?,
             End::Sort(keys) => {
                 for sort in keys {
-                    let start = key.len();
-                    sort.call.write_key(row.value, self.meter, key)?;
-                    sort.direct(&mut key[start..]);
+                    sort.write(row.value, self.meter, key)?;
                 }
                 self.meter.copied(key.len())?;
             }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::ValueRef;
 use crate::query::eval::code::{Code, Key};
+use crate::query::eval::object::{Method, Type};
 use crate::query::syntax::ast::Comparator;
 use crate::sorted::Sort as _;
 
@@ -102,6 +103,28 @@ pub(super) fn named_by(code: &Code, has_defaults: bool) -> Vec<Names> {
     });
     named.retain(|path| !expected.iter().any(|parent| path.starts_with(parent)));
     named
+}
+
+/// The top-level fields that `code` reads, if it does nothing else with its argument.
+pub(super) fn only_fields_of(code: &Code) -> Option<Vec<String>> {
+    let (mut names, mut uses) = (Vec::new(), 0);
+    code.visit_all(&mut |code| match code {
+        Code::Document => uses += 1,
+        Code::Field(parent, field) if **parent == Code::Document => {
+            names.push(field.name.to_string());
+        }
+        Code::Attribute(parent, name) if **parent == Code::Document => {
+            let is_method = Method::named(name).is_some_and(|it| it.belongs_to(Type::Dict));
+            names.extend((!is_method).then(|| name.to_string()));
+        }
+        Code::Get(parts)
+            if let (Code::Document, Key::Constant(field)) = (&parts.target, &parts.key) =>
+        {
+            names.push(field.name.to_string());
+        }
+        _ => {}
+    });
+    (names.len() == uses && uses <= MAX_FIELDS).then_some(names)
 }
 
 /// The path that `code` reads. The argument itself has an empty one.

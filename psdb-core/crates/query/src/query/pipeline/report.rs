@@ -23,6 +23,9 @@ pub struct Report {
     /// What each step that has had rows has shown. It travels beside the report, from level 5 on.
     #[serde(skip)]
     unseen: Vec<Unseen>,
+    /// The notes of the pipelines within its steps.
+    #[serde(skip)]
+    notes: Vec<String>,
 }
 
 impl Report {
@@ -45,6 +48,18 @@ impl Report {
     #[doc(hidden)]
     pub fn unseen(&self) -> &[Unseen] {
         &self.unseen
+    }
+
+    #[doc(hidden)]
+    pub fn notes(&self) -> &[String] {
+        &self.notes
+    }
+
+    /// Adds the counts and the notes of a pipeline within a step, whose steps have other numbers.
+    #[doc(hidden)]
+    pub fn add_inner(&mut self, inner: &Report, notes: &[String]) {
+        let (results, unseen, notes) = (Vec::new(), Vec::new(), notes.to_vec());
+        self.add_later(&Report { results, unseen, notes, ..inner.clone() });
     }
 
     /// Adds what further rows of a step have shown.
@@ -77,6 +92,7 @@ impl Report {
         self.skipped = self.skipped.saturating_add(later.skipped);
         self.spilled_bytes = self.spilled_bytes.saturating_add(later.spilled_bytes);
         self.first_skipped = self.first_skipped.take().or_else(|| later.first_skipped.clone());
+        self.notes.extend_from_slice(&later.notes);
         later.unseen.iter().for_each(|unseen| self.add_unseen(unseen));
         for (step, results) in (0..=u8::MAX).zip(&later.results) {
             self.count(step, *results);

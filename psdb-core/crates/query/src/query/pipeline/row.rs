@@ -14,6 +14,7 @@ use crate::query::PyError;
 use crate::query::eval::code::FieldName;
 use crate::query::program::Computed;
 use crate::query::spill::{Records, append, key};
+use crate::sorted::Sort as _;
 use crate::types::{Error, Result, Value};
 
 const OBJECT: u8 = 0;
@@ -99,6 +100,12 @@ impl<'r> Row<'r> {
         take(&[&[tag], body])
     }
 
+    /// Appends the record of a row that is an object.
+    #[inline]
+    pub(super) fn append_object(out: &mut Vec<u8>, place: &[u8], object: ObjectRef<'_>) {
+        append(out, place, &[&[OBJECT], object.body]);
+    }
+
     /// The fields of the row, or the exception for one that is no object.
     pub(super) fn fields(self) -> Result<ObjectRef<'r>, PyError> {
         if let ValueRef::Object(fields) = self.value {
@@ -149,6 +156,59 @@ pub(super) fn with_field<'b>(
     finish(builder)
 }
 
+/// An object with several fields set, as [`with_field`] does it. `value` has that of each name.
+pub(super) fn with_fields<'b, 'v>(
+    object: ObjectRef<'_>,
+    names: &[String],
+    value: impl Fn(usize) -> &'v Value,
+    builder: &'b mut Builder,
+) -> Result<ObjectRef<'b>> {
+    let add = |at: usize, builder: &mut Builder| {
+        let value = value(at);
+        builder.name(&names[at]);
+        let written = if has_large_integers(value, 0)? {
+            builder.value(&rounded(value))
+        } else {
+            builder.value(value)
+        };
+        written.map_err(|limit| Error::QueryLimit { limit })
+    };
+
+    // Mostly all fields are new, and then this allocates nothing.
+    let place_of = |(at, name): (usize, &String)| Some((object.index_of(name)?, at));
+    let mut replaced: Vec<_> = names.iter().enumerate().filter_map(place_of).collect();
+    replaced.sort_small();
+
+    builder.restart();
+    let mut next = 0;
+    for (place, at) in &replaced {
+        builder.copy_fields(object, next..*place);
+        add(*at, builder)?;
+        next = place + 1;
+    }
+    builder.copy_fields(object, next..object.len());
+    for at in (0..names.len()).filter(|at| replaced.iter().all(|it| it.1 != *at)) {
+        add(at, builder)?;
+    }
+    finish(builder)
+}
+
+/// An object with only these of its fields.
+pub(super) fn with_only<'b>(
+    object: ObjectRef<'_>,
+    fields: &[FieldName],
+    builder: &'b mut Builder,
+) -> Result<ObjectRef<'b>> {
+    builder.restart();
+    for field in fields {
+        if let Some(value) = object.get_near(&field.name, &field.place) {
+            builder.name(&field.name);
+            builder.value_ref(value);
+        }
+    }
+    finish(builder)
+}
+
 /// The result in the value of a record.
 #[doc(hidden)]
 pub fn value_of(bytes: &[u8]) -> Result<Value> {
@@ -173,8 +233,7 @@ pub fn records_of(value: &Value) -> Result<Records> {
 }
 
 /// Checks the rows of records that have come from another process.
-#[doc(hidden)]
-pub fn check_rows(mut records: Records) -> Result<()> {
+pub(super) fn check_rows(mut records: Records) -> Result<()> {
     while let Some(record) = records.take() {
         if let Some((&(OBJECT | WRAPPED), body)) = record.value.split_first() {
             ObjectRef::check(body)?;
@@ -256,7 +315,7 @@ pub(super) fn damaged() -> Error {
     Error::unexpected_response("a shard")
 }
 
-fn is_large(number: i128) -> bool {
+pub(super) fn is_large(number: i128) -> bool {
     !(i128::from(i64::MIN)..=i128::from(u64::MAX)).contains(&number)
 }
 

@@ -2,10 +2,11 @@
 //!
 //! It never waits for the network. It says what it needs next, and its caller fetches that.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::job::{Job, Origin};
-use super::join::{self, JOIN_BYTES, Table};
+use super::join::{JOIN_BYTES, Table};
 use super::report::Report;
 use super::row::Row;
 use super::segment::{Action, End, Joining, Label, Segment};
@@ -37,6 +38,8 @@ pub struct Runner {
     covered: usize,
     /// The most keys of the next lookup.
     lookup_keys: usize,
+    /// The keys of the last lookup. With several fields, its filter also finds other ones.
+    asked: HashSet<Vec<u8>>,
     output: Sorted,
     is_finished: bool,
 }
@@ -48,21 +51,30 @@ pub enum Progress {
     Output(Records),
     /// It needs [`Runner::feed`].
     NeedsInput,
-    /// It needs the documents that have these keys, with [`Runner::add_match`].
-    NeedsMatches(Vec<Value>),
+    /// It needs these documents, with [`Runner::add_match`].
+    NeedsMatches(Lookup),
     Finished,
+}
+
+/// The documents that a join asks for.
+#[doc(hidden)]
+pub struct Lookup {
+    pub label: Label,
+    pub database: String,
+    pub filter: Lambda,
 }
 
 impl Runner {
     pub fn new(segment: Segment, env: &Env, meter: Meter) -> Runner {
         Runner {
-            job: Job::new(&segment, env),
+            job: Job::new(&segment, env).keeping_ids(),
             segment,
             meter,
             input: Records::default(),
             has_ended: false,
             covered: 0,
             lookup_keys: LOOKUP_KEYS,
+            asked: HashSet::new(),
             output: Sorted::default(),
             is_finished: false,
         }
@@ -96,9 +108,9 @@ impl Runner {
                     return Ok(Progress::Output(Records::default()));
                 }
                 if self.covered == 0
-                    && let Some(keys) = self.unknown_keys()?
+                    && let Some(lookup) = self.next_lookup()?
                 {
-                    return Ok(Progress::NeedsMatches(keys));
+                    return Ok(Progress::NeedsMatches(lookup));
                 }
                 self.covered = self.covered.saturating_sub(1);
                 let Some(record) = self.input.take() else { break };
@@ -123,18 +135,14 @@ impl Runner {
         }
     }
 
-    /// The step that needs matches, its database, and the filter for the documents with these keys.
-    pub fn lookup_of(&mut self, keys: Vec<Value>) -> Option<(Label, String, Lambda)> {
-        let (label, join) = lookup(&mut self.segment)?;
-        Some((label.clone(), join.database.clone(), join.having(keys)))
-    }
-
-    /// Adds a document that has one of the keys of [`Progress::NeedsMatches`]. Returns false if the
-    /// matches take too much memory: then it will ask for fewer `keys`.
-    pub fn add_match(&mut self, document: EncodedDocument, keys: usize) -> Result<bool> {
+    /// Adds a document of [`Progress::NeedsMatches`]. Returns false if the matches take too much
+    /// memory: then it will ask for fewer keys.
+    pub fn add_match(&mut self, document: EncodedDocument) -> Result<bool> {
         let Some((label, join)) = lookup(&mut self.segment) else { return Ok(true) };
+        let key = join.key_of(&document).map_err(|error| label.name(error))?;
+        let Some(key) = key.filter(|key| self.asked.contains(key)) else { return Ok(true) };
         let mut table = std::mem::take(&mut join.table);
-        Arc::make_mut(&mut table).add(join, document).map_err(|error| label.name(error))?;
+        Arc::make_mut(&mut table).add_under(&key, join, document);
         if !table.is_too_large() {
             join.table = table;
             return Ok(true);
@@ -149,44 +157,56 @@ impl Runner {
             );
             return Err(label.name(Error::QueryLimit { limit }));
         }
-        (self.lookup_keys, self.covered) = (keys / 4, 0);
+        (self.lookup_keys, self.covered) = (self.asked.len() / 4, 0);
         Ok(false)
     }
 
-    /// The keys of the next rows that the table of a lookup does not know; `None` if there are
-    /// none.
-    fn unknown_keys(&mut self) -> Result<Option<Vec<Value>>> {
+    /// The lookup for the keys of the next rows that the table does not know, if there are any.
+    fn next_lookup(&mut self) -> Result<Option<Lookup>> {
         let Some((label, join)) = lookup(&mut self.segment) else { return Ok(None) };
-        let table = Arc::make_mut(&mut join.table);
+        let mut shared = std::mem::take(&mut join.table);
+        let table = Arc::make_mut(&mut shared);
         if table.bytes() > JOIN_BYTES / 2 || self.lookup_keys == 0 {
             *table = Table::default();
         }
 
-        let (mut keys, mut bytes, mut key) = (Vec::new(), 0, Vec::new());
-        let mut rows = self.input.clone();
-        while keys.len() < self.lookup_keys.max(1)
+        self.asked.clear();
+        let mut by_field = vec![Vec::new(); join.paths().count()];
+        let (mut bytes, mut key, mut rows) = (0, Vec::new(), self.input.clone());
+        while self.asked.len() < self.lookup_keys.max(1)
             && bytes < LOOKUP_BYTES
             && let Some(record) = rows.take()
         {
             self.covered += 1;
             let look = |row: Row<'_>| {
-                // The step evaluates the lambda again, and so gets its error.
-                let Ok(Some(value)) = join.key.present(row.value, &self.meter) else {
+                key.clear();
+                let mut values = Vec::new();
+                // The step evaluates the lambdas again, and so gets their error.
+                let Ok(true) =
+                    join.write_key((row.value, &self.meter), &mut key, |it| values.push(it))
+                else {
                     return self.meter.copied(0);
                 };
-                key.clear();
-                join::write_key(&value, &mut key);
                 if table.matches(&key).is_none() {
                     table.matches_mut(&key);
-                    let value = value.into_value();
-                    bytes += value_size(&value);
-                    keys.push(value);
+                    self.asked.insert(key.clone());
+                    for (all, value) in by_field.iter_mut().zip(values) {
+                        let value: Value = value.into_value();
+                        bytes += value_size(&value);
+                        all.push(value);
+                    }
                 }
                 Ok(())
             };
             Row::read(record.value, look).map_err(|error| label.name(error))?;
         }
-        Ok(Some(keys).filter(|keys| !keys.is_empty()))
+
+        join.table = shared;
+        Ok((!self.asked.is_empty()).then(|| Lookup {
+            label: label.clone(),
+            database: join.database.clone(),
+            filter: join.having(by_field),
+        }))
     }
 }
 

@@ -9,19 +9,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::compiler::{MAX_AGGREGATES, MAX_LAMBDAS, MAX_STEPS};
 use super::job::Flow;
 use super::join::Table;
-use super::named_fields::{Names, Unseen};
-use super::plan::{MAX_AGGREGATES, MAX_LAMBDAS, MAX_STEPS};
-use super::row::write_identity;
+use super::named_fields::{Names, Unseen, only_fields_of};
+use super::row::{check_rows, write_identity};
+use super::window::{self, Windowing};
+use crate::codec::key::NULL;
 use crate::codec::{EncodedDocument, ValueRef};
 use crate::query::eval::code::FieldName;
 use crate::query::lambda::Named;
-use crate::query::plan::field::Missing;
 use crate::query::program::Computed;
-use crate::query::spill::key;
+use crate::query::spill::{Records, key};
 use crate::query::{EvalError, Meter, Program, Programs};
 use crate::types::{Error, Result};
+
+/// The only top-level fields of a row that are read; `None` if it may be all.
+pub(super) type Fields = Option<Vec<String>>;
 
 /// Steps that run together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -69,6 +73,8 @@ pub enum End {
     /// They are sorted by a hash of their places, with this seed.
     Shuffle(u64),
     Group(Grouping),
+    /// From level 5 on.
+    Window(Box<Windowing>),
 }
 
 /// A join.
@@ -93,6 +99,20 @@ pub struct Joining {
     pub documents: Vec<Bytes>,
     #[serde(skip)]
     pub table: Arc<Table>,
+    /// A join that has this or the next runs in the client.
+    #[serde(skip)]
+    pub(super) more_keys: Vec<JoinKey>,
+    /// See [`super::Join::exists`].
+    #[serde(skip)]
+    pub exists: Option<bool>,
+}
+
+/// A further key of a join, with the same parts as its first.
+#[derive(Clone)]
+pub(super) struct JoinKey {
+    pub(super) path: String,
+    pub(super) key: Call,
+    pub(super) field: Call,
 }
 
 /// A key to sort by.
@@ -156,7 +176,7 @@ pub struct Call {
 impl Segment {
     /// Compiles a segment that has come in a message.
     pub(super) fn compile(&mut self, programs: &Programs, meter: &Meter) -> Result<()> {
-        let measures = if let End::Group(group) = &self.end.1 { group.measures.len() } else { 0 };
+        let measures = self.end.1.measures().len();
         let steps = self.steps.len();
         let calls = self.calls();
         if steps > MAX_STEPS || measures > MAX_AGGREGATES || calls.len() > MAX_LAMBDAS {
@@ -180,9 +200,9 @@ impl Segment {
     }
 
     /// The fields that each of its steps names.
-    pub(super) fn named_fields(&mut self) -> Vec<Unseen> {
+    pub(super) fn named_fields(&self) -> Vec<Unseen> {
         let of_step = |(label, action): &(Label, Action)| {
-            Unseen::new(label.number, action.call().named.iter().cloned())
+            Unseen::new(label.number, action.calls().flat_map(|call| call.named.clone()))
         };
         let mut all: Vec<_> = self.steps.iter().map(of_step).collect();
         if self.end.1 != End::Pass {
@@ -204,40 +224,16 @@ impl Segment {
                 Action::Join(join) => calls.extend([&mut join.key, &mut join.field]),
             }
         }
-        calls.extend(self.end.1.calls());
+        calls.extend(self.end.1.calls_mut());
         calls
     }
 
     /// The only fields of its rows that are read after the step at this position, if that is known.
     pub(super) fn fields_read_after(&self, position: usize) -> Option<Vec<FieldName>> {
-        let later = self.steps[position + 1..].iter().map(|(_, action)| action);
-        let mut calls = Vec::new();
-        let mut is_replaced = false;
-        for action in later {
-            calls.push(action.call());
-            is_replaced = matches!(action, Action::Select(_) | Action::Unnest(None, _));
-            if is_replaced {
-                break;
-            }
-        }
-
-        if !is_replaced {
-            let End::Group(group) = &self.end.1 else { return None };
-            calls.extend(group.keys.iter().map(|(_, call)| call));
-            for measure in group.measures.iter().filter(|measure| measure.kind != Kind::Count) {
-                calls.push(measure.value.as_ref()?);
-                calls.extend(measure.by.iter().map(|key| &key.call));
-            }
-        }
-
-        let mut fields: Vec<FieldName> = Vec::new();
-        for call in calls {
-            let name = call.only_field()?;
-            if !fields.iter().any(|field| *field.name == *name) {
-                fields.push(FieldName::new(name.into()));
-            }
-        }
-        Some(fields)
+        let after_end = if let End::Window(it) = &self.end.1 { it.kept.clone() } else { None };
+        let later = self.steps[position + 1..].iter().rev();
+        let read = later.fold(self.end.1.fields_read(after_end), |read, it| it.1.fields_read(read));
+        Some(read?.into_iter().map(|name| FieldName::new(name.into())).collect())
     }
 
     /// Its first step, if that is a filter.
@@ -257,24 +253,103 @@ impl Segment {
                 });
                 group.keys.iter().map(|(_, call)| call).chain(values).next()
             }
+            (None, end @ End::Window(_)) => end.calls().first().copied(),
         }
     }
 }
 
 impl End {
-    fn calls(&mut self) -> Vec<&mut Call> {
+    /// Checks its records that have come from another process.
+    pub fn check(&self, records: Records) -> Result<()> {
+        match self {
+            End::Pass | End::Sort(_) | End::Shuffle(_) => check_rows(records),
+            End::Window(windowing) => window::check(windowing, records),
+            // Decoding checks these.
+            End::Group(_) => Ok(()),
+        }
+    }
+
+    /// The fields of its rows that are read, if `later` are those of its results.
+    pub(super) fn fields_read(&self, later: Fields) -> Fields {
+        let lists_rows = |it: &&Measure| it.kind != Kind::Count && it.value.is_none();
+        if self.measures().iter().any(lists_rows) {
+            return None;
+        }
+        let later = if let End::Group(_) = self { Some(Vec::new()) } else { later };
+        with_fields_of(self.calls().into_iter(), later)
+    }
+
+    fn measures(&self) -> Vec<&Measure> {
+        match self {
+            End::Pass | End::Sort(_) | End::Shuffle(_) => Vec::new(),
+            End::Group(group) => group.measures.iter().collect(),
+            End::Window(window) => window.columns.iter().map(|column| &column.measure).collect(),
+        }
+    }
+
+    fn calls(&self) -> Vec<&Call> {
+        let mut calls: Vec<_> = match self {
+            End::Pass | End::Shuffle(_) => Vec::new(),
+            End::Sort(keys) => keys.iter().map(|key| &key.call).collect(),
+            End::Group(group) => group.keys.iter().map(|(_, call)| call).collect(),
+            End::Window(it) => {
+                it.partition.iter().chain(it.order.iter().map(|key| &key.call)).collect()
+            }
+        };
+        for Measure { value, by, .. } in self.measures() {
+            calls.extend(value.iter().chain(by.iter().map(|key| &key.call)));
+        }
+        calls
+    }
+
+    fn calls_mut(&mut self) -> Vec<&mut Call> {
         let mut calls = Vec::new();
         match self {
             End::Pass | End::Shuffle(_) => {}
             End::Sort(keys) => calls.extend(keys.iter_mut().map(|key| &mut key.call)),
             End::Group(group) => {
                 calls.extend(group.keys.iter_mut().map(|(_, call)| call));
-                for Measure { value, by, .. } in &mut group.measures {
-                    calls.extend(value.iter_mut().chain(by.iter_mut().map(|key| &mut key.call)));
-                }
+                calls.extend(group.measures.iter_mut().flat_map(Measure::calls_mut));
+            }
+            End::Window(window) => {
+                calls.extend(&mut window.partition);
+                calls.extend(window.order.iter_mut().map(|key| &mut key.call));
+                calls.extend(window.columns.iter_mut().flat_map(|it| it.measure.calls_mut()));
             }
         }
         calls
+    }
+}
+
+impl Measure {
+    /// Appends the keys of [`Kind::Top`]. Returns false if the first is null, which leaves the row
+    /// out.
+    #[inline]
+    pub(super) fn write_order(
+        &self,
+        row: ValueRef<'_>,
+        meter: &Meter,
+        out: &mut Vec<u8>,
+    ) -> Flow<bool> {
+        for (at, sort) in self.by.iter().enumerate() {
+            let begin = out.len();
+            match sort.call.program().part_of(row) {
+                Some(field) => key::of_ref(field, out),
+                None => {
+                    let value = sort.call.present(row, meter)?;
+                    value.unwrap_or(Computed::Part(ValueRef::Null)).write_key(out);
+                }
+            }
+            if at == 0 && out[begin..] == [NULL] {
+                return Ok(false);
+            }
+            sort.direct(&mut out[begin..]);
+        }
+        Ok(true)
+    }
+
+    fn calls_mut(&mut self) -> impl Iterator<Item = &mut Call> {
+        self.value.iter_mut().chain(self.by.iter_mut().map(|key| &mut key.call))
     }
 }
 
@@ -288,6 +363,18 @@ impl Action {
             | Action::Unnest(_, call) => call,
             Action::Join(join) => &join.key,
         }
+    }
+
+    /// All lambdas that get each result.
+    fn calls(&self) -> impl Iterator<Item = &Call> {
+        let more = if let Action::Join(join) = self { &*join.more_keys } else { &[] };
+        [self.call()].into_iter().chain(more.iter().map(|more| &more.key))
+    }
+
+    /// The fields of its rows that are read, if `later` are those of its results.
+    pub(super) fn fields_read(&self, later: Fields) -> Fields {
+        let replaces = matches!(self, Action::Select(_) | Action::Unnest(None, _));
+        with_fields_of(self.calls(), if replaces { Some(Vec::new()) } else { later })
     }
 }
 
@@ -359,22 +446,38 @@ impl Call {
         }
         Ok(())
     }
-
-    /// The only top-level field that it reads, if that is known.
-    fn only_field(&self) -> Option<&str> {
-        let field = self.program().field().filter(|field| field.missing != Missing::Unknown)?;
-        field.path.names().next()
-    }
 }
 
 impl Key {
+    /// Appends the bytes by which a row is sorted.
+    #[inline]
+    pub(super) fn write(&self, row: ValueRef<'_>, meter: &Meter, out: &mut Vec<u8>) -> Flow {
+        let start = out.len();
+        self.call.write_key(row, meter, out)?;
+        self.direct(&mut out[start..]);
+        Ok(())
+    }
+
     /// Turns the bytes of a value into those that sort it in the direction of this key.
     #[inline]
-    pub(super) fn direct(&self, bytes: &mut [u8]) {
+    fn direct(&self, bytes: &mut [u8]) {
         if self.descending {
             key::invert(bytes);
         }
     }
+}
+
+/// `fields`, and those that these lambdas read.
+fn with_fields_of<'c>(calls: impl Iterator<Item = &'c Call>, fields: Fields) -> Fields {
+    let mut fields = fields?;
+    for call in calls {
+        for name in only_fields_of(call.program().code())? {
+            if !fields.contains(&name) {
+                fields.push(name);
+            }
+        }
+    }
+    Some(fields)
 }
 
 impl PartialEq for Call {

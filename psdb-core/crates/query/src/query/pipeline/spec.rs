@@ -1,6 +1,8 @@
 //! The description of a pipeline. Every front end makes one, and the client runs it.
 
+use super::window::Window;
 use crate::query::{Aggregate, Lambda, Parameters};
+use crate::types::Value;
 
 /// The steps of a pipeline, and its options.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -56,6 +58,42 @@ pub enum Step {
     /// Inserts the results into this database, and returns `{"inserted": N}`. It has to be the last
     /// step.
     InsertInto(String),
+    /// Adds fields that depend on the neighbours of each result, such as a rank or a running total.
+    Window(Window),
+    /// Returns its results, and then those of another pipeline.
+    Union(Subpipeline),
+    /// Runs another pipeline first. Its only result is a parameter of all later steps, or null if
+    /// it has none. If it ends with a group of one field, the value is that field.
+    Let {
+        /// The name of the parameter.
+        name: String,
+        /// The pipeline that returns its value.
+        value: Subpipeline,
+    },
+    /// Returns these values in place of the documents of a database. It has to be the first step.
+    Values(Vec<Value>),
+    /// Returns integers, as `range` of Python does, in place of the documents of a database. It has
+    /// to be the first step.
+    Range {
+        /// The first.
+        start: i64,
+        /// They end before this one.
+        end: i64,
+        /// Their distance, which may be negative.
+        step: i64,
+        /// The field that gets the integer. Without it, the integer is the result.
+        name: Option<String>,
+    },
+}
+
+/// A pipeline within a step. It has the parameters and the strictness of the one around it.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Subpipeline {
+    /// The database whose documents its first step gets.
+    pub database: String,
+    /// Its steps.
+    pub steps: Vec<Step>,
 }
 
 /// A key to sort by, with its direction.
@@ -82,6 +120,11 @@ pub struct Join {
     pub name: String,
     /// Whether a result without a match is kept, with null in that field.
     pub left: bool,
+    /// Further keys, each with the field that has to equal it.
+    pub more_keys: Vec<(Lambda, String)>,
+    /// With a value, the join adds no field. It keeps the results that have a match if that is
+    /// true, and otherwise those that have none.
+    pub exists: Option<bool>,
 }
 
 /// The keys of groups, and what is computed for each group. Both are fields of the results.
@@ -133,12 +176,17 @@ pub enum Function {
 }
 
 impl PipelineSpec {
-    /// The other databases that the pipeline reads.
+    /// The other databases that the pipeline reads: in joins, and in the pipelines of its steps.
     pub fn joined(&self) -> impl Iterator<Item = &str> {
-        self.steps.iter().filter_map(|step| match step {
+        all_steps(&self.steps).filter_map(|step| match step {
             Step::Join(join) => Some(join.database.as_str()),
-            _ => None,
+            _ => step.inner().filter(|it| !are_given(&it.steps)).map(|it| it.database.as_str()),
         })
+    }
+
+    /// Whether its first step gets the documents of its database.
+    pub fn reads_database(&self) -> bool {
+        !are_given(&self.steps)
     }
 
     /// The database that gets the results, if there is one.
@@ -147,6 +195,22 @@ impl PipelineSpec {
             Step::InsertInto(database) => Some(database.as_str()),
             _ => None,
         })
+    }
+}
+
+impl Step {
+    fn inner(&self) -> Option<&Subpipeline> {
+        match self {
+            Step::Union(inner) | Step::Let { value: inner, .. } => Some(inner),
+            _ => None,
+        }
+    }
+}
+
+impl Subpipeline {
+    /// These steps on the documents of `database`.
+    pub fn new(database: &str, steps: Vec<Step>) -> Subpipeline {
+        Subpipeline { database: database.to_owned(), steps }
     }
 }
 
@@ -167,7 +231,8 @@ impl Join {
     /// the field that has the name of the database.
     pub fn new(database: &str, key: impl Into<Lambda>) -> Join {
         let (database, name) = (database.to_owned(), database.to_owned());
-        Join { database, key: key.into(), field: "_id".to_owned(), name, left: false }
+        let (key, field) = (key.into(), "_id".to_owned());
+        Join { database, key, field, name, left: false, more_keys: Vec::new(), exists: None }
     }
 
     /// Compares the key with this field of the other documents, instead of `_id`.
@@ -183,6 +248,22 @@ impl Join {
     /// Keeps the results without a match.
     pub fn left(self) -> Join {
         Join { left: true, ..self }
+    }
+
+    /// Also requires that this field of the other documents equals the value of `key`.
+    pub fn and(mut self, key: impl Into<Lambda>, field: &str) -> Join {
+        self.more_keys.push((key.into(), field.to_owned()));
+        self
+    }
+
+    /// Keeps each result that has a match, once and unchanged.
+    pub fn semi(self) -> Join {
+        Join { exists: Some(true), ..self }
+    }
+
+    /// Keeps each result that has no match, unchanged.
+    pub fn anti(self) -> Join {
+        Join { exists: Some(false), ..self }
     }
 }
 
@@ -285,4 +366,23 @@ impl Summary {
         let named = aggregates.iter().enumerate().map(|(at, it)| (at.to_string(), function(it)));
         Summary { aggregates: named.collect(), keeps_nulls: true, ..Summary::by("key", key) }
     }
+}
+
+/// These steps, and those of the pipelines within them.
+pub(super) fn all_steps(steps: &[Step]) -> impl Iterator<Item = &Step> {
+    let mut open = vec![steps.iter()];
+    std::iter::from_fn(move || {
+        loop {
+            if let Some(step) = open.last_mut()?.next() {
+                open.extend(step.inner().map(|inner| inner.steps.iter()));
+                return Some(step);
+            }
+            open.pop();
+        }
+    })
+}
+
+/// Whether the first step brings the results itself.
+pub(super) fn are_given(steps: &[Step]) -> bool {
+    matches!(steps.first(), Some(Step::Values(_) | Step::Range { .. }))
 }

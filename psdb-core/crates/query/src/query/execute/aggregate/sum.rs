@@ -76,6 +76,12 @@ impl Sum {
         }
     }
 
+    /// Makes it an integer again, after each of its floats was added once more with the other sign.
+    pub(crate) fn forget_floats(&mut self) {
+        self.floats.clear();
+        (self.special, self.is_float) = (0.0, false);
+    }
+
     /// Adds the exact product of two floats.
     pub(crate) fn add_product(&mut self, a: f64, b: f64) {
         let rounded = a * b;
@@ -112,14 +118,18 @@ impl Sum {
             return self.special;
         }
 
-        let mut all = Sum { floats: self.floats.clone(), ..Sum::default() };
-        if self.integers != 0 {
-            // Split the integer into two floats. Their sum is exact up to 106 bits.
-            let head = self.integers as f64;
-            all.add_float(head);
-            all.add_float(self.integers.wrapping_sub(head as i128) as f64);
+        if self.integers == 0 {
+            return round_expansion(&self.floats);
+        }
+        if self.floats.is_empty() {
+            return self.integers as f64;
         }
 
+        // Split the integer into two floats. Their sum is exact up to 106 bits.
+        let mut all = Sum { floats: self.floats.clone(), ..Sum::default() };
+        let head = self.integers as f64;
+        all.add_float(head);
+        all.add_float(self.integers.wrapping_sub(head as i128) as f64);
         round_expansion(&all.floats)
     }
 

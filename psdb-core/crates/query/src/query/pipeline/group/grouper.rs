@@ -3,15 +3,15 @@
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
-use super::{Best, Extreme, HEAD, Head, Partial, State, ordered};
-use crate::codec::key::NULL;
+use super::{Best, Extreme, HEAD, Head, Partial, State};
 use crate::codec::{ValueRef, frame};
 use crate::query::pipeline::job::{Flow, Place, Stop};
+use crate::query::pipeline::numbers::{Number, number, ordered};
 use crate::query::pipeline::row::Row;
 use crate::query::pipeline::segment::{Grouping, Kind, Measure};
 use crate::query::program::Computed;
-use crate::query::spill::{Sorter, key};
-use crate::query::{Meter, PyError, value_size};
+use crate::query::spill::Sorter;
+use crate::query::{Meter, value_size};
 use crate::types::{Result, Value};
 
 /// About how many bytes a group takes besides its values and aggregates.
@@ -46,13 +46,6 @@ struct Adding<'a> {
     place: Place<'a>,
     keeps_nulls: bool,
     meter: &'a Meter,
-}
-
-/// A value for a sum.
-#[derive(Clone, Copy)]
-enum Number {
-    Int(i128),
-    Float(f64),
 }
 
 impl Grouper {
@@ -302,20 +295,8 @@ impl<'a> Adding<'a> {
         key: &mut Vec<u8>,
         start: usize,
     ) -> Flow<isize> {
-        for (at, sort) in self.measure.by.iter().enumerate() {
-            let begin = key.len();
-            match sort.call.program().part_of(self.row.value) {
-                Some(field) => key::of_ref(field, key),
-                None => sort
-                    .call
-                    .present(self.row.value, self.meter)?
-                    .unwrap_or(Computed::Part(ValueRef::Null))
-                    .write_key(key),
-            }
-            if at == 0 && key[begin..] == [NULL] {
-                return Ok(0);
-            }
-            sort.direct(&mut key[begin..]);
+        if !self.measure.write_order(self.row.value, self.meter, key)? {
+            return Ok(0);
         }
         // Computed for every row, so that the exceptions do not depend on the order of the rows.
         let Some(value) = self.value()? else { return Ok(0) };
@@ -368,42 +349,6 @@ fn add_field(partial: &mut Partial, kind: Kind, field: ValueRef<'_>) -> Option<u
     }
     partial.count += 1;
     Some(grown)
-}
-
-impl Number {
-    fn float(self) -> f64 {
-        match self {
-            Number::Int(number) => number as f64,
-            Number::Float(number) => number,
-        }
-    }
-}
-
-#[inline]
-fn number(value: Computed<'_>) -> Flow<Number> {
-    Ok(match value {
-        Computed::Part(ValueRef::Int(number)) | Computed::New(Value::Int(number), _) => {
-            Number::Int(number)
-        }
-        Computed::Part(ValueRef::Float(number)) | Computed::New(Value::Float(number), _) => {
-            Number::Float(number)
-        }
-        Computed::Part(ValueRef::Bool(truth)) | Computed::New(Value::Bool(truth), _) => {
-            Number::Int(truth.into())
-        }
-        other => return Err(no_number(&other)),
-    })
-}
-
-#[cold]
-fn no_number(value: &Computed<'_>) -> Stop {
-    let name = match value {
-        Computed::Part(value) => Row::of(*value).type_name(),
-        Computed::New(value, times) if times.are_all(value) => "datetime.datetime",
-        Computed::New(value, _) => value.type_name(),
-    };
-    let message = format!("unsupported operand type(s) for +: 'int' and '{name}'");
-    PyError { kind: "TypeError", message }.into()
 }
 
 fn encoded(value: Computed<'_>) -> Vec<u8> {

@@ -129,14 +129,3 @@ impl Extreme {
         }
     }
 }
-
-/// The bits of a float, changed so that they sort as floats do.
-fn ordered(number: f64) -> u64 {
-    let bits = (number + 0.0).to_bits();
-    if bits >> 63 == 1 { !bits } else { bits | (1 << 63) }
-}
-
-/// The float that [`ordered`] has changed.
-fn unordered(bits: u64) -> f64 {
-    f64::from_bits(if bits >> 63 == 1 { bits & !(1 << 63) } else { !bits })
-}

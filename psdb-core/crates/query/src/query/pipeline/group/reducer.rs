@@ -1,8 +1,9 @@
 //! Finishes groups from their sorted records, one group at a time.
 
-use super::{HEAD, Head, Partial, State, unordered};
+use super::{HEAD, Head, Partial, State};
 use crate::codec::document::Builder;
 use crate::codec::frame;
+use crate::query::pipeline::numbers::{interpolated, overflow, rank, unordered};
 use crate::query::pipeline::row::{ROW_BYTES, Row, damaged};
 use crate::query::pipeline::segment::{Grouping, Kind, Label};
 use crate::query::spill::{Records, append};
@@ -141,12 +142,7 @@ impl Reducer {
             }
             let value = finish(measure.kind, partial, items);
             if matches!(value, Value::Float(number) if !number.is_finite()) {
-                let limit = format!(
-                    "the sum{} is beyond the largest float, {:e}; sum smaller numbers",
-                    of_group(&keys),
-                    f64::MAX
-                );
-                return Err(Error::QueryLimit { limit });
+                return Err(overflow(&of_group(&keys)));
             }
             values.push((measure.name.clone(), value));
         }
@@ -171,22 +167,11 @@ fn finish(kind: Kind, Partial { count, state }: Partial, items: Items) -> Value 
         (Kind::Average, State::Sum(sum)) if count > 0 => sum.average(count),
         (Kind::Stddev, State::Moments(sums)) if count > 1 => Sum::deviation(&sums, count).into(),
         (Kind::Percentile(percent), _) if count > 0 => {
-            let [low, high] = items.around;
-            Value::Float(match rank(percent, count).fract() {
-                0.0 => low,
-                0.5 => low.midpoint(high),
-                // Halves, since the difference may be beyond the largest float.
-                part => low + (high / 2.0 - low / 2.0) * part * 2.0,
-            })
+            Value::Float(interpolated(items.around, rank(percent, count)))
         }
         (_, State::Extreme(Some(best))) => best.value,
         _ => Value::Null,
     }
-}
-
-/// The position of a percentile among `count` sorted values, from 0.
-fn rank(percent: f64, count: u64) -> f64 {
-    percent * count.saturating_sub(1) as f64 / 100.0
 }
 
 fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T> {
