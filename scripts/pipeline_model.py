@@ -3,9 +3,10 @@
 A step is a pair of its kind and its arguments, such as `("limit", [3])`. Each method of `Model` is
 one kind. Lambdas are texts, which CPython evaluates.
 
-Not modelled: `sample`, `into`, limits, times, and the order of objects with several fields.
+Not modelled: `sample`, `into`, files, limits, times, and the order of objects with several fields.
 """
 
+import copy
 import functools
 import itertools
 import statistics
@@ -18,9 +19,13 @@ Step = tuple[str, list[Any]]
 SortKey = tuple[str, bool]
 
 
+# The values of `let`, which lambdas see as global names.
+NAMES: dict[str, Any] = {}
+
+
 @functools.cache
 def function(source: str) -> Callable[[Any], Any]:
-    compiled: Callable[[Any], Any] = eval(source)
+    compiled: Callable[[Any], Any] = eval(source, NAMES)
     return compiled
 
 
@@ -84,6 +89,9 @@ AGGREGATES: dict[str, Callable[..., Any]] = {
     "collect": list,
 }
 NUMERIC = {"sum", "avg", "percentile", "stddev"}
+# The functions that only a window has.
+NUMBERING = ["row_number", "rank", "dense_rank", "ntile"]
+PICKING = ["lag", "lead", "first", "last"]
 
 
 class Model:
@@ -140,6 +148,66 @@ class Model:
 
         return self.each(turn)
 
+    def join_on(self, database: str, keys: list[tuple[str, str]], name: str, kind: str) -> list[Any]:
+        """A join of the kind inner, left, semi or anti, with a lambda and a field for each key."""
+
+        def turn(result: Any) -> list[Any]:
+            wanted = [optional(source, result) for source, _ in keys]
+            others = self.databases[database] if None not in wanted else []
+            matches = [other for other in others if [other.get(field) for _, field in keys] == wanted]
+            if kind in ("semi", "anti"):
+                return [result] if bool(matches) == (kind == "semi") else []
+            if not isinstance(result, dict):
+                raise TypeError("it is no object")
+            return [{**result, name: other} for other in matches or [None] * (kind == "left")]
+
+        return self.each(turn)
+
+    def inner(self, database: str, steps: list[Step]) -> list[Any]:
+        """The results of a pipeline within a step."""
+        model = copy.copy(self)
+        model.results = self.databases[database]
+        for step in steps:
+            model.run(step)
+        self.skipped = model.skipped
+        return model.results
+
+    def union(self, database: str, steps: list[Step]) -> list[Any]:
+        return self.results + self.inner(database, steps)
+
+    def let(self, name: str, database: str, steps: list[Step]) -> list[Any]:
+        (value,) = self.inner(database, steps) or [None]
+        is_field = value and steps[-1][0] == "group" and len(value) == 1
+        NAMES[name] = next(iter(value.values())) if value and is_field else value
+        return self.results
+
+    def values(self, values: list[Any]) -> list[Any]:
+        return values
+
+    def range(self, start: int, end: int, step: int, name: str | None) -> list[Any]:
+        return [number if name is None else {name: number} for number in range(start, end, step)]
+
+    def window(self, partition: list[str], keys: list[SortKey], functions: list[list[Any]]) -> list[Any]:
+        """Each function is its name, its frame, its kind and its arguments."""
+        all_keys = [*((key, False) for key in partition), *keys]
+
+        def keyed(result: Any) -> list[Any]:
+            if not isinstance(result, dict):
+                raise TypeError("it is no object")
+            values = [function(key)(result) for key, _ in all_keys]
+            return [(values, (list(map(order, values)), result))]
+
+        made = []
+        for _, group in itertools.groupby(in_order(self.each(keyed), all_keys), lambda it: it[0][: len(partition)]):
+            rows = Partition(list(group))
+            for at, result in enumerate(rows.results):
+                made.append({**result, **{name: rows.value(at, *arguments) for name, *arguments in functions}})
+            # A value raises also if no frame has it.
+            for _, _, kind, *arguments in functions:
+                rows.aggregate(*(("collect", arguments[0]) if kind in PICKING else (kind, *arguments)))
+            self.skipped += len(rows.raised)
+        return made
+
     def sort(self, keys: list[SortKey]) -> list[Any]:
         return in_order(self.each(lambda result: [([function(key)(result) for key, _ in keys], result)]), keys)
 
@@ -174,7 +242,7 @@ class Members:
         self.raised: set[int] = set()
 
     def aggregate(self, kind: str, *arguments: Any) -> Any:
-        if kind == "count":
+        if kind == "count" or kind in NUMBERING:
             return len(self.results)
         if kind == "top":
             return self.top(*arguments)
@@ -206,3 +274,38 @@ class Members:
                     yield value
             except Exception:
                 self.raised.add(position)
+
+
+class Partition(Members):
+    """The results in one partition of a window, in its order."""
+
+    def __init__(self, rows: list[tuple[Any, Any]]) -> None:
+        super().__init__([result for _, result in rows])
+        self.keys = [keys for keys, _ in rows]
+
+    def value(self, at: int, frame: list[Any], kind: str, *arguments: Any) -> Any:
+        """A frame has how many results precede and follow, null for all, and whether ties count."""
+        count, (preceding, following, with_ties) = len(self.results), frame
+        ties = [position for position, keys in enumerate(self.keys) if keys == self.keys[at]]
+        first = 0 if preceding is None else max(at - preceding, 0)
+        last = count - 1 if following is None else min(at + following, count - 1)
+        last = max(last, ties[-1]) if with_ties else last
+        match kind:
+            case "row_number":
+                return at + 1
+            case "rank":
+                return ties[0] + 1
+            case "dense_rank":
+                return len(list(itertools.groupby(self.keys[: at + 1])))
+            case "ntile":
+                return sorted(position % arguments[0] + 1 for position in range(count))[at]
+            case "lag" | "lead":
+                first = last = at + arguments[1] * (1 if kind == "lead" else -1)
+            case "first":
+                last = first
+            case "last":
+                first = last
+            case _:
+                return Members(self.results[first : last + 1]).aggregate(kind, *arguments)
+        picked = Members(self.results[first : last + 1] if first >= 0 else [])
+        return next(iter(picked.aggregate("collect", arguments[0])), None)

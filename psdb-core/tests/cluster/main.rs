@@ -63,6 +63,7 @@ mod parameters;
 mod partitions;
 mod pipeline_model;
 mod pipeline_notes;
+mod pipeline_windows;
 mod pipelines;
 mod placement;
 mod power_loss;

@@ -9,7 +9,9 @@ use std::process::Command;
 
 use psdb_core::client::{CreateDatabase, Pipeline};
 use psdb_core::env::SpillLimits;
-use psdb_core::query::pipeline::{Function, Join, SortKey, Step, Summary};
+use psdb_core::query::pipeline::{
+    Frame, Function, Join, SortKey, Step, Subpipeline, Summary, Window, WindowFunction,
+};
 use psdb_core::{Client, Cluster, Transaction, lambda};
 use serde_json::{Value, json};
 
@@ -151,9 +153,9 @@ async fn check(client: &Client, case: &Value, setup: Setup) -> Result<Vec<Value>
     }
 
     // With an index or a limit, the plan decides which documents a lambda sees.
-    let stops_early = |step: &Step| matches!(step, Step::Limit(_));
+    let stops_early = case["steps"].to_string().contains("[\"limit\"");
     let skipped = cursor.skipped();
-    if !setup.has_indexes && !steps.iter().any(stops_early) && case["skipped"] != skipped.count {
+    if !setup.has_indexes && !stops_early && case["skipped"] != skipped.count {
         return Err(format!("the model skips {}, PSDB {skipped:?}", case["skipped"]));
     }
     Ok(results)
@@ -224,9 +226,36 @@ fn step(step: &Value) -> Step {
         }
         "group" => {
             let by = |summary: Summary, key: &Value| summary.and_by(text(&key[0]), text(&key[1]));
-            let add = |summary: Summary, it: &Value| summary.with(text(&it[0]), function(it));
+            let add =
+                |summary: Summary, it: &Value| summary.with(text(&it[0]), function(&list(it)[1..]));
             let summary = list(&with[0]).iter().fold(Summary::all(), by);
             Step::Group(list(&with[1]).iter().fold(summary, add))
+        }
+        "join_on" => {
+            let (first, more) = list(&with[1]).split_first().expect("a key");
+            let join = Join::new(text(&with[0]), text(&first[0])).field(text(&first[1]));
+            let join = more.iter().fold(join, |join, it| join.and(text(&it[0]), text(&it[1])));
+            Step::Join(match (join.named(text(&with[2])), text(&with[3])) {
+                (join, "left") => join.left(),
+                (join, "semi") => join.semi(),
+                (join, "anti") => join.anti(),
+                (join, _) => join,
+            })
+        }
+        "window" => {
+            let window = list(&with[0]).iter().map(text).fold(Window::all(), Window::and_by);
+            let add = |window: Window, it: &Value| window.with(text(&it[0]), window_function(it));
+            Step::Window(list(&with[2]).iter().fold(window.order(order(&with[1])), add))
+        }
+        "union" => Step::Union(inner(list(with))),
+        "let" => Step::Let { name: text(&with[0]).to_owned(), value: inner(&list(with)[1..]) },
+        "values" => {
+            let value = |it| psdb_core::Value::from_serialize(it).expect("it is JSON");
+            Step::Values(list(&with[0]).iter().map(value).collect())
+        }
+        "range" => {
+            let [start, end, step] = [0, 1, 2].map(|at| with[at].as_i64().expect("an integer"));
+            Step::Range { start, end, step, name: with[3].as_str().map(str::to_owned) }
         }
         "sort" => Step::Sort(order(&with[0])),
         "skip" => Step::Skip(number(&with[0])),
@@ -236,10 +265,34 @@ fn step(step: &Value) -> Step {
     }
 }
 
-/// Decodes an aggregate: its name, its kind and its arguments.
-fn function(aggregate: &Value) -> Function {
-    let value = || lambda(text(&aggregate[2]));
-    match text(&aggregate[1]) {
+/// Decodes a database and its steps.
+fn inner(parts: &[Value]) -> Subpipeline {
+    Subpipeline::new(text(&parts[0]), list(&parts[1]).iter().map(step).collect())
+}
+
+/// Decodes a function of a window: its name, its frame, its kind and its arguments.
+fn window_function(parts: &Value) -> WindowFunction {
+    let [preceding, following] = [0, 1].map(|at| parts[1][at].as_u64().unwrap_or(u64::MAX));
+    let frame = Frame::rows(preceding, following);
+    let frame = if parts[1][2] == true { frame.with_ties() } else { frame };
+    let value = || lambda(text(&parts[3]));
+    match text(&parts[2]) {
+        "row_number" => WindowFunction::RowNumber,
+        "rank" => WindowFunction::Rank,
+        "dense_rank" => WindowFunction::DenseRank,
+        "ntile" => WindowFunction::Ntile(number(&parts[3])),
+        "lag" => WindowFunction::Lag(value(), number(&parts[4])),
+        "lead" => WindowFunction::Lead(value(), number(&parts[4])),
+        "first" => WindowFunction::First(value(), frame),
+        "last" => WindowFunction::Last(value(), frame),
+        _ => WindowFunction::Aggregate(function(&list(parts)[2..]), frame),
+    }
+}
+
+/// Decodes an aggregate: its kind and its arguments.
+fn function(aggregate: &[Value]) -> Function {
+    let value = || lambda(text(&aggregate[1]));
+    match text(&aggregate[0]) {
         "count" => Function::Count,
         "count_values" => Function::CountValues(value()),
         "count_distinct" => Function::CountDistinct(value()),
@@ -247,13 +300,13 @@ fn function(aggregate: &Value) -> Function {
         "avg" => Function::Average(value()),
         "min" => Function::Min(value()),
         "max" => Function::Max(value()),
-        "percentile" => Function::Percentile(aggregate[3].as_f64().expect("a number"), value()),
+        "percentile" => Function::Percentile(aggregate[2].as_f64().expect("a number"), value()),
         "stddev" => Function::Stddev(value()),
         "collect" => Function::Collect(value()),
         "top" => Function::Top {
-            size: number(&aggregate[2]),
-            by: order(&aggregate[3]),
-            of: aggregate[4].as_str().map(lambda),
+            size: number(&aggregate[1]),
+            by: order(&aggregate[2]),
+            of: aggregate[3].as_str().map(lambda),
         },
         other => panic!("the model has an aggregate {other}"),
     }

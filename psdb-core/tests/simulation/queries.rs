@@ -8,7 +8,7 @@ use std::time::Duration;
 use psdb_core::client::Group;
 use psdb_core::env::{SpillLimits, Task};
 use psdb_core::protocol::IndexState;
-use psdb_core::query::pipeline::{Join, SortKey, Summary};
+use psdb_core::query::pipeline::{Frame, Function, Join, SortKey, Summary, Window, WindowFunction};
 use psdb_core::{Database, Document, DocumentId, Error, Outcome, Result, Value};
 use serde_json::json;
 
@@ -49,6 +49,7 @@ struct Answer {
     count: u64,
     distinct: Vec<Group>,
     summary: Vec<Value>,
+    ranked: Vec<Value>,
 }
 
 impl Question {
@@ -106,8 +107,21 @@ impl Question {
         let pipeline = pipeline.join(twin).unnest_as("lambda d: [0, 1]", "copy").group(summary);
         let summary = pipeline.sort([SortKey::descending("lambda d: d['count']")]).limit(5).await?;
 
+        let matching = || database.pipeline().filter(filter.clone());
+        let window = Window::by(lambda(self.distinct))
+            .order([SortKey::descending("lambda d: d.get('n')")])
+            .with("rank", WindowFunction::Rank)
+            .aggregate("near", Function::Collect("lambda d: d['_id']".into()), Frame::rows(1, 2));
+        let ranked = matching()
+            .let_value("all", matching().group(Summary::all().count("count")))
+            .window(window)
+            .join(Join::new("notes", "lambda d: d['near'][0]").semi())
+            .select("lambda d: [d['rank'], d['near'], all]")
+            .union(matching().limit(2).select("lambda d: d['_id']"));
+
         Ok(Answer {
             summary: summary.try_collect().await?,
+            ranked: ranked.await?.try_collect().await?,
             found: found.iter().map(|found| (found.id().clone(), found.version())).collect(),
             count: database.count(filter).await?.count,
             distinct: groups.try_collect().await?,
