@@ -2,8 +2,12 @@
 
 use psdb::proto::v1;
 use psdb::query::lambda;
-use psdb::query::pipeline::{Function, Join, SortKey, Step, Summary};
+use psdb::query::pipeline::{
+    Frame, Function, Join, SortKey, Step, Subpipeline, Summary, Window, WindowFunction,
+};
 use psdb::{Error, Result};
+
+use super::parameters;
 
 /// Decodes all steps. An error names its step as those of the core do.
 pub(super) fn read(steps: Vec<v1::PipelineStep>) -> Result<Vec<Step>> {
@@ -29,14 +33,35 @@ fn step(requested: v1::PipelineStep) -> Result<Step, String> {
         Kind::Limit(count) => Step::Limit(count),
         Kind::Sample(v1::SampleStep { size, seed }) => Step::Sample { size, seed },
         Kind::InsertInto(database) => Step::InsertInto(database),
+        Kind::Window(requested) => Step::Window(window(requested)?),
+        Kind::Union(pipeline) => Step::Union(inner(pipeline, "union")?),
+        Kind::Let(v1::LetStep { name, pipeline }) => {
+            Step::Let { name, value: inner(pipeline.ok_or(" (let): it has no pipeline")?, "let")? }
+        }
+        Kind::Values(given) => {
+            let values: Result<_> =
+                given.values.iter().map(|it| parameters::read_value("a value", it)).collect();
+            Step::Values(values.map_err(|error| format!(" (values): {error}"))?)
+        }
+        Kind::Range(v1::RangeStep { start, end, step, name }) => {
+            Step::Range { start, end, step: step.unwrap_or(1), name }
+        }
     })
+}
+
+fn inner(pipeline: v1::InnerPipeline, kind: &str) -> Result<Subpipeline, String> {
+    let numbered = pipeline.steps.into_iter().zip(1_usize..).map(|(requested, number)| {
+        step(requested).map_err(|reason| format!(" ({kind}): step {number}{reason}"))
+    });
+    Ok(Subpipeline::new(&pipeline.database, numbered.collect::<Result<_, _>>()?))
 }
 
 fn join(requested: v1::JoinStep) -> Join {
     let mut join = Join::new(&requested.database, lambda(requested.key));
     join.field = requested.field.unwrap_or(join.field);
     join.name = requested.name.unwrap_or(join.name);
-    join.left = requested.left;
+    (join.left, join.exists) = (requested.left, requested.exists);
+    join.more_keys.extend(requested.more_keys.into_iter().map(|it| (lambda(it.key), it.field)));
     join
 }
 
@@ -44,16 +69,52 @@ fn summary(group: v1::GroupStep) -> Result<Summary, String> {
     let mut summary = Summary::all();
     summary.keys.extend(group.keys.into_iter().map(|key| (key.name, lambda(key.value))));
     for (aggregate, number) in group.aggregates.into_iter().zip(1_usize..) {
-        let unknown = || format!(" (group): aggregate {number} has no function, or an unknown one");
-        let requested = aggregate.function.ok_or_else(unknown)?;
-        summary.aggregates.push((aggregate.name, function(requested)));
+        let refused = |reason| format!(" (group): aggregate {number} {reason}");
+        match function(aggregate.function, aggregate.frame).map_err(refused)? {
+            WindowFunction::Aggregate(function, _) if aggregate.frame.is_none() => {
+                summary.aggregates.push((aggregate.name, function));
+            }
+            _ => return Err(refused("needs a window step")),
+        }
     }
     Ok(summary)
 }
 
-fn function(requested: v1::group_aggregate::Function) -> Function {
+fn window(requested: v1::WindowStep) -> Result<Window, String> {
+    let mut window = Window::all().order(order(requested.order));
+    window.partition.extend(requested.partition.into_iter().map(lambda));
+    for (it, number) in requested.functions.into_iter().zip(1_usize..) {
+        let refused = |reason| format!(" (window): function {number} {reason}");
+        window.functions.push((it.name, function(it.function, it.frame).map_err(refused)?));
+    }
+    Ok(window)
+}
+
+/// Decodes a function. An error is the text after its number.
+fn function(
+    requested: Option<v1::group_aggregate::Function>,
+    given: Option<v1::WindowFrame>,
+) -> Result<WindowFunction, &'static str> {
     use v1::group_aggregate::Function as Kind;
-    match requested {
+    let v1::WindowFrame { preceding, following, with_ties } = given.unwrap_or_default();
+    let mut frame = Frame::rows(preceding.unwrap_or(u64::MAX), following.unwrap_or(u64::MAX));
+    frame.with_ties = with_ties;
+    let unframed =
+        |function| if given.is_none() { Ok(function) } else { Err("cannot have a frame") };
+
+    let aggregate = match requested.ok_or("has no function, or an unknown one")? {
+        Kind::RowNumber(_) => return unframed(WindowFunction::RowNumber),
+        Kind::Rank(_) => return unframed(WindowFunction::Rank),
+        Kind::DenseRank(_) => return unframed(WindowFunction::DenseRank),
+        Kind::Ntile(buckets) => return unframed(WindowFunction::Ntile(buckets)),
+        Kind::Lag(it) => {
+            return unframed(WindowFunction::Lag(lambda(it.value), it.rows.unwrap_or(1)));
+        }
+        Kind::Lead(it) => {
+            return unframed(WindowFunction::Lead(lambda(it.value), it.rows.unwrap_or(1)));
+        }
+        Kind::First(text) => return Ok(WindowFunction::First(lambda(text), frame)),
+        Kind::Last(text) => return Ok(WindowFunction::Last(lambda(text), frame)),
         Kind::Count(_) => Function::Count,
         Kind::CountValues(text) => Function::CountValues(lambda(text)),
         Kind::CountDistinct(text) => Function::CountDistinct(lambda(text)),
@@ -68,7 +129,8 @@ fn function(requested: v1::group_aggregate::Function) -> Function {
         Kind::Top(top) => {
             Function::Top { size: top.size, by: order(top.keys), of: top.value.map(lambda) }
         }
-    }
+    };
+    Ok(WindowFunction::Aggregate(aggregate, frame))
 }
 
 fn order(keys: Vec<v1::SortOrder>) -> Vec<SortKey> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb::proto::v1;
-use psdb::proto::v1::group_aggregate::{Count, Function, Percentile, Top};
+use psdb::proto::v1::group_aggregate::{Count, Function, Neighbour, Percentile, Top};
 use psdb::proto::v1::pipeline_service_client::PipelineServiceClient;
 use psdb::proto::v1::pipeline_step::Step;
 use psdb::proto::v1::transaction_service_client::TransactionServiceClient;
@@ -139,6 +139,10 @@ fn of_films(steps: impl IntoIterator<Item = Step>) -> v1::RunPipelineRequest {
     v1::RunPipelineRequest { database: "films".into(), steps, ..Default::default() }
 }
 
+fn inner(database: &str, steps: impl IntoIterator<Item = Step>) -> v1::InnerPipeline {
+    v1::InnerPipeline { database: database.into(), steps: of_films(steps).steps }
+}
+
 fn of(expression: &str) -> String {
     format!("lambda d: {expression}")
 }
@@ -165,7 +169,7 @@ fn join(database: &str) -> v1::JoinStep {
 
 /// A group with one aggregate, `it`.
 fn group(keys: Vec<v1::ComputedField>, function: Option<Function>) -> Step {
-    let aggregates = vec![v1::GroupAggregate { name: "it".into(), function }];
+    let aggregates = vec![v1::GroupAggregate { name: "it".into(), function, frame: None }];
     Step::Group(v1::GroupStep { keys, aggregates })
 }
 
@@ -316,6 +320,74 @@ async fn a_mistake_names_its_step() {
     let huge = of_films([Step::Limit(1), Step::Select(of("'\\x01' * 5_500_000"))]);
     let refused = node.run(huge).await.expect_err("no message can have it");
     assert!(refused.message().contains("a result has 33000002 bytes"), "{refused:?}");
+}
+
+#[tokio::test]
+async fn windows_and_given_results_have_their_meaning() {
+    let node = Node::start(&[]).await;
+    let running = Some(v1::WindowFrame { following: Some(0), ..Default::default() });
+    let window = |function, frame| {
+        let functions =
+            vec![v1::GroupAggregate { name: "it".into(), function: Some(function), frame }];
+        let (partition, order) = (vec![of("d.by == 'anon'")], vec![key("d.get('n')", false)]);
+        of_films([
+            Step::Window(v1::WindowStep { partition, order, functions }),
+            Step::Select(of("d.it")),
+        ])
+    };
+    let neighbour = |rows| Neighbour { value: of("d._id"), rows };
+    for (function, frame, expected) in [
+        (Function::RowNumber(Count {}), None, json!([1, 2, 3, 1])),
+        (Function::Rank(Count {}), None, json!([1, 1, 3, 1])),
+        (Function::DenseRank(Count {}), None, json!([1, 1, 2, 1])),
+        (Function::Ntile(2), None, json!([1, 1, 2, 1])),
+        (Function::Lag(neighbour(None)), None, json!([null, "a", "b", null])),
+        (Function::Lead(neighbour(Some(2))), None, json!(["c", null, null, null])),
+        (Function::First(of("d._id")), None, json!(["a", "a", "a", "d"])),
+        (Function::Last(of("d._id")), running, json!(["a", "b", "c", "d"])),
+        (Function::Sum(of("d.n")), None, json!([9, 9, 9, 0])),
+        (Function::Sum(of("d.n")), running, json!([1, 2, 9, 0])),
+    ] {
+        assert_eq!(node.run(window(function, frame)).await.expect("runs"), expected);
+    }
+    for wrong in [
+        window(Function::Rank(Count {}), running),
+        of_films([group(Vec::new(), Some(Function::Rank(Count {})))]),
+    ] {
+        assert_eq!(wrong_field(&node.run(wrong).await.expect_err("it has no meaning")), "steps[0]");
+    }
+
+    let range = Step::Range(v1::RangeStep { start: 3, end: 0, step: Some(-2), name: None });
+    let values = Step::Values(v1::ValuesStep { values: vec!["\"x\"".into()] });
+    let both = of_films([values, Step::Union(inner("", [range]))]);
+    assert_eq!(node.run(both).await.expect("runs"), json!(["x", 3, 1]));
+}
+
+#[tokio::test]
+async fn a_pipeline_within_a_step_needs_the_rights_and_reads_no_file() {
+    let node = Node::start(&[]).await;
+    let steps = |database: &str| {
+        let first = |database| Some(inner(database, [Step::Limit(1)]));
+        let exists = v1::JoinStep { exists: Some(true), ..join(database) };
+        [
+            Step::Union(inner(database, [])),
+            Step::Let(v1::LetStep { name: "it".into(), pipeline: first(database) }),
+            Step::Union(inner("films", [Step::Union(inner(database, []))])),
+            Step::Union(inner("films", [Step::Join(exists)])),
+        ]
+    };
+    for (allowed, forbidden) in steps("people").into_iter().zip(steps("best")) {
+        node.run(of_films([allowed])).await.expect("it has the rights");
+        let refused = node.run(of_films([forbidden])).await.expect_err("it may only write there");
+        assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
+    }
+
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/airports.ndjson");
+    for step in steps(file) {
+        let request = with_token(of_films([step]), Some(&node.served.tokens[4]));
+        let refused = read(node.api(), request).await.expect_err("it is no database");
+        assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
+    }
 }
 
 #[tokio::test]
