@@ -37,6 +37,28 @@ const FUNCTIONS = {
   top: "Top",
 };
 
+const WINDOW_FUNCTIONS = {
+  row_number: "Row number",
+  rank: "Rank",
+  dense_rank: "Dense rank",
+  ntile: "Bucket",
+  lag: "Earlier value",
+  lead: "Later value",
+  first: "First value",
+  last: "Last value",
+  ...FUNCTIONS,
+};
+const FRAMES = { partition: "Whole partition", running: "Up to this result", moving: "Moving" };
+const POSITIONS = ["row_number", "rank", "dense_rank", "ntile"];
+
+/** @param {Values} row */
+const isNeighbour = (row) => row.function === "lag" || row.function === "lead";
+/** @param {Values} row */
+const hasFrame = (row) => !POSITIONS.includes(row.function) && !isNeighbour(row);
+/** @param {Values} row */
+const isMoving = (row) => hasFrame(row) && row.frame === "moving";
+/** @param {Values} row */
+const hasValue = (row) => row.function !== "count" && !POSITIONS.includes(row.function);
 /** @param {Values} row */
 const isTop = (row) => row.function === "top";
 
@@ -56,10 +78,24 @@ const AGGREGATE = [
   { ...COUNT, when: isTop },
   { ...lambda("by", "By"), when: isTop },
   { ...DESCENDING, when: isTop },
-  { ...lambda("value", "Of"), when: (it) => it.function !== "count" && !isTop(it) },
+  { ...lambda("value", "Of"), when: (it) => hasValue(it) && !isTop(it) },
   { ...lambda("shown", "Keep", "d"), optional: true, when: isTop },
   NAME,
 ];
+
+/** @type {Field[]} */
+const WINDOW_FUNCTION = [
+  { name: "function", label: "Function", type: "choice", options: WINDOW_FUNCTIONS },
+  ...AGGREGATE.slice(1, -1),
+  { name: "buckets", label: "Buckets", type: "integer", when: (it) => it.function === "ntile" },
+  { name: "rows", label: "Distance", type: "integer", optional: true, example: "1", when: isNeighbour },
+  { name: "frame", label: "Over", type: "choice", options: FRAMES, when: hasFrame },
+  { name: "preceding", label: "Before", type: "integer", when: isMoving },
+  { name: "following", label: "After", type: "integer", optional: true, example: "0", when: isMoving },
+  NAME,
+];
+/** @type {Field[]} */
+const SORT_KEY = [lambda("by", "By"), DESCENDING];
 
 /** @type {Record<string, Kind>} */
 export const KINDS = {
@@ -96,6 +132,18 @@ export const KINDS = {
       join: { database, key: source(value), field, name, left },
     }),
   },
+  exists: {
+    title: "Has a match",
+    fields: [
+      DATABASE,
+      lambda("value", "On"),
+      { name: "field", label: "Equals its field", type: "text", optional: true, example: "_id" },
+      { name: "none", label: "Keep those without a match", type: "flag" },
+    ],
+    request: ({ database, value, field, none }) => ({
+      join: { database, key: source(value), field, exists: !none },
+    }),
+  },
   group: {
     title: "Group",
     fields: [
@@ -112,11 +160,24 @@ export const KINDS = {
       group: { keys: keys.map(groupKey), aggregates: aggregates.map(aggregate) },
     }),
   },
+  window: {
+    title: "Window",
+    fields: [
+      { name: "partition", label: "partition key", type: "rows", optional: true, fields: [lambda("value", "For each")] },
+      { name: "order", label: "sort key", type: "rows", optional: true, fields: SORT_KEY },
+      { name: "functions", label: "function", type: "rows", fields: WINDOW_FUNCTION },
+    ],
+    request: ({ partition = [], order = [], functions }) => ({
+      window: {
+        partition: partition.map((/** @type {Values} */ row) => source(row.value)),
+        order: order.map(sortKey),
+        functions: functions.map(windowFunction),
+      },
+    }),
+  },
   sort: {
     title: "Sort",
-    fields: [
-      { name: "keys", label: "key", type: "rows", fields: [lambda("by", "By"), DESCENDING] },
-    ],
+    fields: [{ name: "keys", label: "key", type: "rows", fields: SORT_KEY }],
     request: (it) => ({ sort: { keys: it.keys.map(sortKey) } }),
   },
   skip: { title: "Skip", fields: [COUNT], request: (it) => ({ skip: Number(it.count) }) },
@@ -125,6 +186,11 @@ export const KINDS = {
     title: "Sample",
     fields: [COUNT, { name: "seed", label: "Seed", type: "integer", optional: true }],
     request: (it) => ({ sample: { size: Number(it.count), seed: it.seed && Number(it.seed) } }),
+  },
+  union: {
+    title: "Union",
+    fields: [DATABASE],
+    request: ({ database }) => ({ union: { database } }),
   },
   into: { title: "Into", fields: [DATABASE], request: (it) => ({ insert_into: it.database }) },
 };
@@ -194,8 +260,9 @@ function isStep(step) {
  */
 function fits(fields, values) {
   if (typeof values !== "object" || !values) return false;
-  return fields.every(({ name, type, options = {}, fields = [] }) => {
+  return fields.every(({ name, type, when, options = {}, fields = [] }) => {
     const value = values[name];
+    if (value === undefined && when?.(values) === false) return true;
     if (type === "choice") return typeof value === "string" && Object.hasOwn(options, value);
     if (value === undefined) return true;
     if (type !== "rows") return typeof value === (type === "flag" ? "boolean" : "string");
@@ -245,15 +312,32 @@ function sortKey({ by, descending }) {
 /** @param {Values} row */
 function aggregate(row) {
   const value = source(row.value);
-  /** @type {Record<string, object>} */
+  const neighbour = { value, rows: Number(row.rows ?? 1) };
+  /** @type {Record<string, unknown>} */
   const special = {
     count: {},
+    row_number: {},
+    rank: {},
+    dense_rank: {},
+    ntile: Number(row.buckets),
+    lag: neighbour,
+    lead: neighbour,
     percentile: { percent: Number(row.percent), value },
     top: { size: Number(row.count), keys: [sortKey(row)], value: source(row.shown) },
   };
-  const field = row.function !== "count" && fieldIn(isTop(row) ? row.by : row.value);
+  const field = hasValue(row) && fieldIn(isTop(row) ? row.by : row.value);
   const name = row.name || (field ? `${row.function}_${field}` : row.function);
   return { name, [row.function]: special[row.function] ?? value };
+}
+
+/** @param {Values} row */
+function windowFunction(row) {
+  const frames = {
+    running: { following: 0 },
+    moving: { preceding: Number(row.preceding), following: Number(row.following ?? 0) },
+  };
+  const frame = hasFrame(row) ? frames[/** @type {keyof frames} */ (row.frame)] : undefined;
+  return { ...aggregate(row), frame };
 }
 
 /**
