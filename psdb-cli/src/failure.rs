@@ -34,6 +34,8 @@ pub(crate) enum Failure {
     },
     /// There is no command with this name.
     UnknownCommand { name: String },
+    /// The command is a statement of SQL or of MongoDB.
+    OtherLanguage,
     /// The database refused the command or could not answer.
     Database {
         /// The error of the database.
@@ -142,7 +144,9 @@ impl Failure {
     /// The exit code for this failure.
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Failure::Usage { .. } | Failure::UnknownCommand { .. } => Exit::USAGE,
+            Failure::Usage { .. } | Failure::UnknownCommand { .. } | Failure::OtherLanguage => {
+                Exit::USAGE
+            }
             Failure::Database { error, .. } => Exit::of(error),
             Failure::File { error, .. } => match error.kind() {
                 io::ErrorKind::NotFound => Exit::NOT_FOUND,
@@ -166,7 +170,9 @@ impl Failure {
     pub(crate) fn code_and_reason(&self) -> (&'static str, &'static str) {
         match self {
             Failure::Usage { .. } => ("INVALID_ARGUMENT", "INVALID_REQUEST"),
-            Failure::UnknownCommand { .. } => ("INVALID_ARGUMENT", "UNKNOWN_COMMAND"),
+            Failure::UnknownCommand { .. } | Failure::OtherLanguage => {
+                ("INVALID_ARGUMENT", "UNKNOWN_COMMAND")
+            }
             Failure::Database { error, .. } => (error.code().as_str(), status::reason(error)),
             Failure::File { .. } => match self.exit() {
                 Exit::NOT_FOUND => ("NOT_FOUND", "FILE_NOT_FOUND"),
@@ -190,6 +196,10 @@ impl Failure {
             Failure::UnknownCommand { name } => {
                 format!("unknown command '{name}'; 'help' lists all commands")
             }
+            Failure::OtherLanguage => "PSDB has neither SQL nor MongoDB's syntax; a question is a \
+                pipeline, such as: from sales where 'lambda d: d[\"amount\"] > 9' group region sum \
+                amount; see docs/pipelines.md"
+                .to_owned(),
             // `help` and `details` have the values.
             Failure::Database { error: Error::Duplicates { index, count, .. }, .. } => {
                 let repeat = if *count == 1 { "document repeats" } else { "documents repeat" };
@@ -229,6 +239,7 @@ impl Failure {
             Failure::Interrupted => Outcome::Unknown,
             Failure::Usage { .. }
             | Failure::UnknownCommand { .. }
+            | Failure::OtherLanguage
             | Failure::File { .. }
             | Failure::CheckFailed(_)
             | Failure::ValueNotFound { .. }

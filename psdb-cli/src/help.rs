@@ -204,23 +204,38 @@ quotes, or a field such as year, made.country or 'Major Genre', which is null wh
     select L                   replace each with the value of L
     set NAME L                 set a field of each
     unnest L [as NAME]         one result for each element of a list
-    [left] join DATABASE on L [= FIELD] [as NAME]
+    [left] join SOURCE on L, ... [= FIELD, ...] [as NAME]
                                add the document whose _id or FIELD equals L
+    semi join ..., anti join ...
+                               keep the results that have a match; that have none
     group [L [as NAME], ...] [AGGREGATE [as NAME] ...]
                                one result for each group
+    window [partition L, ...] [order L [desc], ...] FUNCTION [as NAME] ...
+                               add a rank, a running total, a neighbour's value
     sort L [asc|desc], ...     sort by the first key, then by the next
     skip N, limit N            all but the first N; the first N
     sample N [seed S]          N results at random
+    union SOURCE, union (from ...)
+                               add its results at the end
+    let NAME (from ...)        make its only result a parameter of later steps
     into DATABASE              insert the results; the last step
+
+A SOURCE is a database, or a file such as sales.csv with the options of 'import'. '-' is standard \
+input. After 'from' and 'union' it can also be 'values [1, 2]' or 'range START END [by N] [as NAME]'.
 
 An AGGREGATE is count, count_values L, count_distinct L, sum L, avg L, min L, max L, median L, \
 percentile P L, stddev L, collect L, or top N by L [desc], ... [of L]. It leaves out nulls and \
 missing fields. Without 'as', 'avg delay' has the name avg_delay.
 
+A FUNCTION is row_number, rank, dense_rank, ntile N, lag L [by N], lead L [by N], first L, last L, \
+or an AGGREGATE. The last three are of the whole partition, unless a frame follows: running, \
+preceding N|all, following N|all, and after these with_ties.
+
 A result on which a lambda raises an exception is skipped; with 'strict' that is an error. \
 'to FILE' writes the results to a file. The end of its name decides the form, as for 'export'.
 
   from flights group origin count avg delay sort count desc limit 3
+  from sales.csv window partition shop order day sum amount running as total
   from films unnest genres as genre group genre count to genres.csv
   from flights join airports on origin group airports.state count
   from films where 'lambda d: d[\"year\"] < 1960' sort year desc, title";
@@ -409,13 +424,13 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "from",
-        "from DATABASE [STEP ...] [strict] [to FILE [--format ndjson|json|csv|tsv] [--for-spreadsheets]]",
-        "run a pipeline: filter, compute, unnest, join, group and sort, in any order",
+        "from SOURCE [STEP ...] [strict] [to FILE [--format ndjson|json|csv|tsv] [--for-spreadsheets]]",
+        "run a pipeline on a database or a file: filter, join, group, rank and sort",
         FROM,
     ),
     topic(
         "explain",
-        "explain [analyze] LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] | [analyze] from DATABASE [STEP ...]",
+        "explain [analyze] LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] | [analyze] from SOURCE [STEP ...]",
         "show how a query would be run, or run it with 'analyze' and show what it did",
         "The plan is a tree with the last step first. Shards with the same plan are one branch. With \
          'analyze' the query runs on every shard. The answer then shows what was read, how many \

@@ -147,7 +147,10 @@ async fn start(settings: &Settings) -> Exit {
         CommandInput::Terminal => return with_database(settings, output, Work::Terminal).await,
     };
 
-    let name = parse::command_name(words.iter().map(String::as_str));
+    let name = match &words[..] {
+        [line] => parse::command_name(line.split_ascii_whitespace()),
+        _ => parse::command_name(words.iter().map(String::as_str)),
+    };
     let dev = matches!(settings.location, DataLocation::Dev(_));
     if let Some(help) = parse::help_request(&words.iter().map(String::as_str).collect::<Vec<_>>())
         && let Some(done) = run::without_database(&mut output, &help, dev)
@@ -274,7 +277,8 @@ async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'
             return report(&mut output, work.command_name(), &failure);
         }
     };
-    if let Some(notice) = memory_notice(settings) {
+    let needs_no_database = matches!(&work, Work::Command(it, _) if it.uses_no_database());
+    if let Some(notice) = memory_notice(settings).filter(|_| !needs_no_database) {
         output.note(notice);
     }
 

@@ -262,8 +262,17 @@ pub(crate) struct Pipeline {
     pub(crate) spec: PipelineSpec,
     /// The texts of all its lambdas, in their order.
     pub(crate) lambdas: Vec<String>,
+    /// The files that it reads in place of databases.
+    pub(crate) files: Vec<SourceFile>,
     /// The file that gets the results, instead of standard output.
     pub(crate) to: Option<Export>,
+}
+
+/// A file, a pattern or `-`, with the options for reading it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct SourceFile {
+    pub(crate) name: String,
+    pub(crate) options: ImportOptions,
 }
 
 /// The database that a pipeline reads.

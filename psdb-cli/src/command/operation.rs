@@ -102,6 +102,16 @@ impl Command {
         ) || self.operation() == Some(Operation::PipelineInto)
     }
 
+    /// Whether the command is a pipeline that has only files and given values.
+    pub(crate) fn uses_no_database(&self) -> bool {
+        let (Command::Pipeline(it) | Command::ExplainPipeline { pipeline: it, .. }) = self else {
+            return false;
+        };
+        let first = it.spec.reads_database().then_some(it.source.database.as_str());
+        let is_file = |name: &str| it.files.iter().any(|file| file.name == name);
+        it.spec.target().is_none() && it.spec.joined().chain(first).all(is_file)
+    }
+
     /// The database that the command reads instead of the current one.
     pub(crate) fn source(&self) -> Option<&Source> {
         match self {

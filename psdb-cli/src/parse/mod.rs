@@ -54,8 +54,15 @@ pub(crate) fn line(text: &str) -> Result<Option<Command>, Failure> {
     command(Tokens::Line(text)).map(Some)
 }
 
-/// Parses the arguments of a one-shot command, of which there is at least one.
+/// Parses the arguments of a one-shot command, of which there is at least one. A single one with
+/// spaces is a line.
 pub(crate) fn arguments(arguments: &[String]) -> Result<Command, Failure> {
+    if let [only] = arguments
+        && only.contains(|c: char| c.is_ascii_whitespace())
+        && let Some(command) = line(only)?
+    {
+        return Ok(command);
+    }
     command(Tokens::Arguments(arguments))
 }
 
@@ -98,6 +105,12 @@ pub(crate) fn first_word(text: &str) -> &str {
 }
 
 fn command(mut tokens: Tokens<'_>) -> Result<Command, Failure> {
+    let mut ahead = tokens;
+    let first: Vec<_> = std::iter::from_fn(|| ahead.word().ok()?).take(3).collect();
+    if spellings::is_other_language(&first) {
+        return Err(Failure::OtherLanguage);
+    }
+
     let name = tokens.word().map_err(Failure::usage)?.unwrap_or("");
     let mut parser = Parser { name, tokens };
     let command = parser.command().map_err(|message| parser.mistake(message))?;

@@ -1,4 +1,4 @@
-//! Parses `from DATABASE STEP ...`. The database checks the order of the steps and their limits.
+//! Parses `from SOURCE STEP ...`. The database checks the order of the steps and their limits.
 //!
 //! ```text
 //! from flights  where late  group origin, to count avg delay as mean  sort mean desc, origin
@@ -6,28 +6,33 @@
 //! ```
 //!
 //! The place of a word decides what it is, so a field may have the name of a keyword. There is one
-//! exception: after `group` and its commas, the name of an aggregate is that aggregate.
+//! exception: after `group` and the commas of keys, the name of a function is that function.
 //!
 //! Invariant: the name of a field gets into a lambda only as a string.
 //!
+//! - `sources`: databases, files, values and ranges. `window`: that step.
+//!
 //! **See also:** [`words`](super::words), which cuts the words and knows what may come next.
+
+mod sources;
+mod window;
 
 use std::collections::HashMap;
 
 use psdb::files::{ExportOptions, FileFormat};
 use psdb::query::Lambda;
-use psdb::query::pipeline::{Function, Join, PipelineSpec, SortKey, Step, Summary};
+use psdb::query::pipeline::{Function, Join, PipelineSpec, SortKey, Step, Subpipeline, Summary};
 use psdb::{FieldPath, Value};
 
 use super::scanner::is_lambda;
 use super::tokens::Tokens;
 use super::words::{ExpectedToken, PipelineToken, Words};
 use super::{Parsed, Parser, check_path, number, once, spellings};
-use crate::command::{Export, Pipeline, Source};
+use crate::command::{Export, Pipeline, Source, SourceFile};
 
-const STEPS: [&str; 12] = [
-    "where", "select", "set", "unnest", "join", "left", "group", "sort", "skip", "limit", "sample",
-    "into",
+const STEPS: [&str; 17] = [
+    "where", "select", "set", "unnest", "join", "left", "semi", "anti", "group", "window", "sort",
+    "skip", "limit", "sample", "union", "let", "into",
 ];
 pub(super) const AGGREGATES: [&str; 12] = [
     "count",
@@ -67,6 +72,9 @@ struct Reader<'a> {
     words: Words<'a>,
     /// The texts of the lambdas so far.
     lambdas: Vec<String>,
+    /// How many of them get stored documents, once a step has made something else.
+    of_documents: Option<usize>,
+    files: Vec<SourceFile>,
 }
 
 /// A lambda, and the last name of the field if it was written as one.
@@ -75,7 +83,7 @@ struct Operand {
     field: Option<String>,
 }
 
-/// A key or an aggregate of `group`.
+/// A field that `group` or `window` makes.
 struct Column<T> {
     value: T,
     /// The name after `as`.
@@ -85,20 +93,23 @@ struct Column<T> {
 
 impl<'a> Reader<'a> {
     fn new(tokens: Tokens<'a>) -> Reader<'a> {
-        Reader { words: Words::new(tokens, "from"), lambdas: Vec::new() }
+        Reader {
+            words: Words::new(tokens, "from"),
+            lambdas: Vec::new(),
+            of_documents: None,
+            files: Vec::new(),
+        }
     }
 
     fn pipeline(&mut self) -> Parsed<Pipeline> {
-        let database = self.database()?;
-        let mut spec = PipelineSpec::default();
-        let mut of_documents = None;
+        let Subpipeline { database, steps, .. } = self.source()?;
+        let mut spec = PipelineSpec { steps, ..PipelineSpec::default() };
+        if !spec.reads_database() || !self.files.is_empty() {
+            self.of_documents = Some(0);
+        }
         let to = loop {
-            if let Some(word) = self.words.one_of(&STEPS)? {
-                spec.steps.push(self.step(word)?);
-                if !matches!(word, "where" | "sort" | "skip" | "limit" | "sample") {
-                    of_documents.get_or_insert(self.lambdas.len());
-                }
-            } else if self.words.take("strict")? {
+            self.steps(&mut spec.steps)?;
+            if self.words.take("strict")? {
                 spec.strict = true;
             } else if self.words.take("to")? {
                 break Some(self.file(&mut spec)?);
@@ -121,8 +132,35 @@ impl<'a> Reader<'a> {
         }
 
         let lambdas = std::mem::take(&mut self.lambdas);
-        let of_documents = lambdas[..of_documents.unwrap_or(lambdas.len())].to_vec();
-        Ok(Pipeline { source: Source { database, lambdas: of_documents }, spec, lambdas, to })
+        let of_documents = lambdas[..self.of_documents.unwrap_or(lambdas.len())].to_vec();
+        let source = Source { database, lambdas: of_documents };
+        Ok(Pipeline { source, spec, lambdas, files: std::mem::take(&mut self.files), to })
+    }
+
+    /// Adds all steps that come next.
+    fn steps(&mut self, steps: &mut Vec<Step>) -> Parsed<()> {
+        while let Some(word) = self.words.one_of(&STEPS)? {
+            // The lambdas of another pipeline get other documents.
+            if matches!(word, "union" | "let") {
+                self.of_documents.get_or_insert(self.lambdas.len());
+            }
+            steps.push(self.step(word)?);
+            if !matches!(word, "where" | "sort" | "skip" | "limit" | "sample" | "semi" | "anti") {
+                self.of_documents.get_or_insert(self.lambdas.len());
+            }
+        }
+        Ok(())
+    }
+
+    /// `(from SOURCE STEP ...)`, if it comes next.
+    fn inner(&mut self) -> Parsed<Option<Subpipeline>> {
+        if !self.words.open()? {
+            return Ok(None);
+        }
+        let mut inner = self.source()?;
+        self.steps(&mut inner.steps)?;
+        self.words.close()?;
+        Ok(Some(inner))
     }
 
     /// The step that begins with `word`, which is one of [`STEPS`].
@@ -132,10 +170,16 @@ impl<'a> Reader<'a> {
             "select" => Step::Select(self.operand()?.lambda),
             "set" => Step::Set { name: self.name()?, value: self.operand()?.lambda },
             "unnest" => Step::Unnest { list: self.operand()?.lambda, name: self.given_name()? },
-            "join" => Step::Join(self.join()?),
-            "left" => {
-                self.words.need("join")?;
-                Step::Join(self.join()?.left())
+            "join" | "left" | "semi" | "anti" => Step::Join(self.join(word)?),
+            "window" => Step::Window(self.window()?),
+            "union" => match self.inner()? {
+                Some(inner) => Step::Union(inner),
+                None => Step::Union(self.source()?),
+            },
+            "let" => {
+                let name = self.name()?;
+                let missing = "a pipeline in parentheses, such as (from films group avg year)";
+                Step::Let { name, value: self.inner()?.ok_or_else(|| self.words.mistake(missing))? }
             }
             "group" => Step::Group(self.group()?),
             "sort" => Step::Sort(self.order(&[])?),
@@ -156,17 +200,47 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn join(&mut self) -> Parsed<Join> {
-        let database = self.database()?;
-        self.words.need("on")?;
-        let mut join = Join::new(&database, self.operand()?.lambda);
-        if self.words.take("=")? {
-            join = join.field(self.words.text("a field of the other database", &[])?);
+    /// The join that begins with `word`.
+    fn join(&mut self, word: &str) -> Parsed<Join> {
+        if word != "join" {
+            self.words.need("join")?;
         }
-        Ok(match self.given_name()? {
-            Some(name) => join.named(&name),
-            None => join,
+        let (database, name) = self.database_or_file()?;
+        self.words.need("on")?;
+        let keys = self.listed(Reader::operand)?;
+        let fields = if self.words.take("=")? {
+            let field = |it: &mut Self| it.words.text("a field of the other database", &[]);
+            self.listed(field)?
+        } else {
+            vec!["_id"]
+        };
+        if keys.len() != fields.len() {
+            return Err(
+                "a join needs one field for each key, as in 'on day, shop = date, store'".into()
+            );
+        }
+
+        let mut pairs = keys.into_iter().map(|key| key.lambda).zip(fields);
+        let (key, field) = pairs.next().expect("a list has an item");
+        let join = Join::new(&database, key).field(field);
+        let join = pairs.fold(join, |join, (key, field)| join.and(key, field));
+        Ok(match word {
+            "semi" => join.semi(),
+            "anti" => join.anti(),
+            _ => {
+                let join = join.named(&self.given_name()?.unwrap_or(name));
+                if word == "left" { join.left() } else { join }
+            }
         })
+    }
+
+    /// One item, or several with commas between them.
+    fn listed<T>(&mut self, item: impl Fn(&mut Self) -> Parsed<T>) -> Parsed<Vec<T>> {
+        let mut items = vec![item(self)?];
+        while self.words.comma()? {
+            items.push(item(self)?);
+        }
+        Ok(items)
     }
 
     /// Keys with commas between them, and then aggregates, which need none.
@@ -176,7 +250,7 @@ impl<'a> Reader<'a> {
         loop {
             if let Some(word) = self.words.one_of(&AGGREGATES)? {
                 let (function, field) = self.aggregate(word)?;
-                let default = field.map_or(word.to_owned(), |field| format!("{word}_{field}"));
+                let default = default_name(word, field);
                 aggregates.push(Column { value: function, given: self.given_name()?, default });
             } else if !needs_more {
                 break;
@@ -352,6 +426,11 @@ impl<T> Column<T> {
         taken.insert(name.clone(), 1);
         (name, value)
     }
+}
+
+/// The name of a function's field without `as`.
+fn default_name(function: &str, field: Option<String>) -> String {
+    field.map_or(function.to_owned(), |field| format!("{function}_{field}"))
 }
 
 /// The names of a path. An expression without `lambda` is refused: as a field it would be null in

@@ -1,9 +1,29 @@
-//! Recognizes what people write in a pipeline because they know SQL, and says how it is written
-//! here.
+//! Recognizes what people write because they know SQL or MongoDB, and says how it is written here.
 //!
 //! **See also:** [`pipelines`](super::pipelines), which has the grammar.
 
 use super::pipelines::{AGGREGATES, string};
+
+/// Whether a command that begins with these words is a statement of SQL or of MongoDB's shell. No
+/// valid command is.
+pub(super) fn is_other_language(words: &[&str]) -> bool {
+    // A word may be a large document.
+    let short = |word: &&str| word[..word.floor_char_boundary(256)].to_ascii_lowercase();
+    let lower: Vec<_> = words.iter().map(short).collect();
+    match lower.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["select" | "with" | "show" | "alter" | "truncate" | "pragma", _, ..]
+        | ["explain", "select", ..]
+        | ["insert", "into", ..]
+        | ["update", _, "set", ..]
+        | ["drop", "table" | "database", ..] => true,
+        ["delete", "from", table, ..] => table != "--yes",
+        ["create", "table" | "database" | "index" | "view", name, ..] => {
+            !name.starts_with('[') && !name.contains('=')
+        }
+        [first, ..] => first.starts_with("db.") || first.starts_with("db["),
+        [] => false,
+    }
+}
 
 /// The hint for a word of other languages that stands where a keyword can.
 pub(super) fn of_keyword(word: &str) -> Option<String> {

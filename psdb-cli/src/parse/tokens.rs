@@ -14,7 +14,7 @@
 //! 1. Parts are slices of the input: all spaces and quotes inside them are kept.
 //! 2. There are no escapes. A quoted part ends at the next quote of its own kind, which must be
 //!    followed by a space or by the end of the line. Anything else is an error, except for a
-//!    comma in a list.
+//!    comma or a parenthesis in a pipeline.
 
 use super::scanner::{self, is_lambda};
 
@@ -51,10 +51,10 @@ impl<'a> Tokens<'a> {
     }
 
     /// Takes the next word or lambda of a list, and returns whether it has quotes. In a line, a
-    /// comma may touch the quotes from outside.
+    /// comma or a closing parenthesis may touch the quotes from outside.
     pub(crate) fn listed(&mut self) -> Result<Option<(&'a str, bool)>, Malformed> {
         let Tokens::Line(text) = self else { return Ok(self.argument().map(|it| (it, false))) };
-        if let Some(inside) = take_quoted(text, &[','])? {
+        if let Some(inside) = take_quoted(text, &[',', ')'])? {
             return Ok(Some((inside, true)));
         }
 

@@ -1,7 +1,8 @@
 //! Reads the words of a pipeline, which may have commas between them.
 //!
 //! A comma is a part of its own, with or without spaces around it, also at the end of an argument:
-//! a system shell makes one argument of `'lambda d: d["a"]',`.
+//! a system shell makes one argument of `'lambda d: d["a"]',`. So is the
+//! parenthesis that ends a pipeline within a step.
 //!
 //! [`Words`] remembers what the parser has looked for since the last word. So the text of a mistake
 //! and the completion both follow from the grammar.
@@ -14,10 +15,15 @@ use super::tokens::Tokens;
 use super::{Parsed, spellings};
 use crate::suggest::closest;
 
+/// More than a pipeline has steps.
+const MAX_DEPTH: usize = 64;
+
 /// A part of a pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PipelineToken<'a> {
     Comma,
+    /// The end of a pipeline within a step.
+    Close,
     /// A word that can be a keyword.
     Bare(&'a str),
     /// A text that has quotes in a line. It is never a keyword.
@@ -45,6 +51,8 @@ pub(super) struct Words<'a> {
     previous: &'a str,
     /// Whether `previous` was read as a field, and has no quotes.
     follows_field: bool,
+    /// How many pipelines within steps are open.
+    depth: usize,
     expected: Vec<ExpectedToken>,
 }
 
@@ -57,6 +65,7 @@ impl<'a> Words<'a> {
             is_quoted: false,
             previous,
             follows_field: false,
+            depth: 0,
             expected: Vec::new(),
         }
     }
@@ -109,6 +118,62 @@ impl<'a> Words<'a> {
         Err(self.mistake(what))
     }
 
+    /// Takes the name of a database or a file, or the value of an option. A comma has no meaning in
+    /// it.
+    pub(super) fn whole(&mut self, what: &str, kinds: &[ExpectedToken]) -> Parsed<&'a str> {
+        if !self.rest.is_empty() || matches!(self.peek()?, None | Some(PipelineToken::Close)) {
+            return self.text(what, kinds);
+        }
+        (self.rest, self.is_quoted) = self.tokens.listed()?.unwrap_or_default();
+        let text = self.before_parentheses(self.rest);
+        (self.previous, self.rest, self.follows_field) = (text, &self.rest[text.len()..], false);
+        self.expected.clear();
+        Ok(text)
+    }
+
+    /// Takes a JSON array, if one comes next.
+    pub(super) fn array(&mut self) -> Parsed<Option<Vec<serde_json::Value>>> {
+        if !self.rest.is_empty() {
+            return Ok(None);
+        }
+        // Most system shells need quotes around it, and people then write them in a line too.
+        let mut ahead = self.tokens;
+        if let Ok(Some((quoted, true))) = ahead.listed()
+            && let Some(array) = Tokens::Arguments(&[quoted.to_owned()]).array()?
+        {
+            self.tokens = ahead;
+            return Ok(Some(array));
+        }
+        self.tokens.array()
+    }
+
+    /// Takes `(from`, if it comes next.
+    pub(super) fn open(&mut self) -> Parsed<bool> {
+        if self.peek()? == Some(PipelineToken::Bare("(")) {
+            self.next()?;
+            self.need("from")?;
+        } else if !self.take("(from")? {
+            return Ok(false);
+        }
+        self.depth += 1;
+        if self.depth > MAX_DEPTH {
+            return Err(format!("more than {MAX_DEPTH} pipelines are within each other"));
+        }
+        Ok(true)
+    }
+
+    /// Takes the parenthesis that belongs to [`Words::open`].
+    pub(super) fn close(&mut self) -> Parsed<()> {
+        if self.peek()? != Some(PipelineToken::Close) {
+            self.expected.push(ExpectedToken::Keyword(")"));
+            self.end()?;
+            return Err(self.mistake("')'"));
+        }
+        self.next()?;
+        self.depth -= 1;
+        Ok(())
+    }
+
     /// Takes the name of a file, in which a comma has no meaning.
     pub(super) fn file(&mut self) -> Parsed<&'a str> {
         let file = if self.rest.is_empty() { self.tokens.word()? } else { None };
@@ -133,9 +198,7 @@ impl<'a> Words<'a> {
 
         let hint = match next {
             PipelineToken::Comma if comma.is_empty() => {
-                "only 'group' and 'sort' have commas; a lambda can \
-                                                return several fields"
-                    .to_owned()
+                "only lists of keys have commas; a lambda can return several fields".to_owned()
             }
             PipelineToken::Bare(word)
                 if word.starts_with(['<', '>', '=', '!']) || is_operator(word) =>
@@ -152,7 +215,9 @@ impl<'a> Words<'a> {
                 }
                 None => return Err(mistake),
             },
-            PipelineToken::Comma | PipelineToken::Quoted(_) => return Err(mistake),
+            PipelineToken::Comma | PipelineToken::Close | PipelineToken::Quoted(_) => {
+                return Err(mistake);
+            }
         };
         Err(format!("{mistake}; {hint}"))
     }
@@ -211,6 +276,7 @@ impl<'a> Words<'a> {
             Err(malformed) => return malformed,
             Ok(None) => return format!("the command ends after '{previous}'; expected {what}"),
             Ok(Some(PipelineToken::Comma)) => ",",
+            Ok(Some(PipelineToken::Close)) => ")",
             Ok(Some(PipelineToken::Bare(text) | PipelineToken::Quoted(text))) => text,
         };
         format!("unexpected '{found}' after '{previous}'; expected {what}")
@@ -232,13 +298,20 @@ impl<'a> Words<'a> {
             (self.previous, self.rest) = (",", rest.trim_ascii_start());
             return Ok(Some(PipelineToken::Comma));
         }
+        if let Some(rest) =
+            self.rest.strip_prefix(')').filter(|_| self.depth > 0 && !self.is_quoted)
+        {
+            (self.previous, self.rest) = (")", rest);
+            return Ok(Some(PipelineToken::Close));
+        }
 
         let text = if is_lambda(self.rest) {
             self.rest.trim_ascii_end().strip_suffix(',').unwrap_or(self.rest)
         } else {
             // What follows a comma may be a lambda, whose quotes are not those of a path.
             let mut commas = self.rest.match_indices(',').map(|(at, _)| &self.rest[..at]);
-            commas.find(|path| FieldPath::parse(path).is_ok()).unwrap_or(self.rest)
+            let text = commas.find(|path| FieldPath::parse(path).is_ok()).unwrap_or(self.rest);
+            self.before_parentheses(text)
         };
         (self.previous, self.rest) = (text, &self.rest[text.len()..]);
         Ok(Some(if self.is_quoted {
@@ -246,6 +319,13 @@ impl<'a> Words<'a> {
         } else {
             PipelineToken::Bare(text)
         }))
+    }
+
+    /// A word without the parentheses at its end that close pipelines.
+    fn before_parentheses(&self, word: &'a str) -> &'a str {
+        let unopened = word.matches(')').count().saturating_sub(word.matches('(').count());
+        let closing = if self.is_quoted { 0 } else { unopened.min(self.depth) };
+        (0..closing).fold(word, |word, _| word.strip_suffix(')').unwrap_or(word))
     }
 }
 

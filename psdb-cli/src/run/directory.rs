@@ -56,6 +56,7 @@ impl Runner {
 
         let Some(directory) = self.connection.missing_directory() else { return Ok(()) };
         if command.operation().is_some()
+            && !command.uses_no_database()
             && !std::mem::replace(&mut self.knows_of_missing_directory, true)
         {
             self.output.note(&format!(

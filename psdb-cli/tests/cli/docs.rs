@@ -97,6 +97,7 @@ fn commands_print_what_the_manual_shows() {
         "shell",
         "queries",
         "pipelines",
+        "windows",
         "query-language",
         "indexes",
         "locks",

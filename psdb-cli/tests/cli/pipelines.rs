@@ -266,3 +266,100 @@ fn a_person_gets_suggestions_and_completion() {
     terminal.until("\"Ely\"");
     terminal.until("1 result");
 }
+
+#[test]
+fn windows_and_pipelines_within_steps_have_their_results() {
+    let mut shell = shop(&[]);
+    for (line, expected) in [
+        ("orders window partition by '\"by\"' order n desc rank select rank", json!([1, 2, 1, 1])),
+        ("orders window sum n running select sum_n", json!([4, 5, 7, 7])),
+        ("orders window sum n following all as rest select rest", json!([7, 3, 2, 0])),
+        ("orders window max n preceding 1 following 0 select max_n", json!([4, 4, 2, 2])),
+        ("orders window order '\"by\"' count running with_ties select count", json!([2, 2, 3, 4])),
+        ("orders window lag n by 2, lead n select lag_n", json!([null, null, 4, 1])),
+        ("orders anti join people on by select _id", json!(["d"])),
+        ("orders semi join orders on by, n = by, n select _id", json!(["a", "b", "c"])),
+        ("people union orders union (from people limit 1) group count", json!([{"count": 7}])),
+        ("range 3 0 by -1 union (from values [9] union (from range 0 1))", json!([3, 2, 1, 9, 0])),
+        ("values '[{\"a\": 1}]' union ( from range 5 6 as a ) select a", json!([1, 5])),
+        (
+            "orders let mean (from orders group avg 'lambda d: d.n') where 'lambda d: d.get(\"n\", 0) > mean' select _id",
+            json!(["a"]),
+        ),
+    ] {
+        assert_eq!(results(&mut shell, &format!("from {line}")), expected, "{line}");
+    }
+
+    assert_refused(&mut shell, "from orders window order n", &["expected a function"]);
+    assert_refused(&mut shell, "from orders union (from people", &["expected ')'"]);
+    assert_refused(&mut shell, "from orders join people on by, n", &["one field for each key"]);
+    assert_refused(&mut shell, &format!("from a{}", " union (from a".repeat(9_999)), &["than 64"]);
+    // These are the names of databases, unless values or numbers follow.
+    for name in ["values", "range", "-"] {
+        shell.done(&format!("create {name}"));
+        assert_eq!(results(&mut shell, &format!("from {name} limit 1")), json!([]));
+    }
+}
+
+#[test]
+fn a_file_is_a_source_and_needs_no_database() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let sales = "shop;amount\nb;5\na;2\nb;1\n";
+    fs::write(path("sales-1.csv"), sales).expect("writes");
+    fs::write(path("sales-2.csv"), "shop;amount\na;10\n").expect("writes");
+    fs::write(path("shops.ndjson"), r#"{"_id": "a", "town": "Ely"}"#).expect("writes");
+    fs::write(path("broken.ndjson"), "{}\n{\n").expect("writes");
+    let ask = |line: &str, input: &str| {
+        let line = line.replace('@', &path(""));
+        run(&["--data-dir", &path("missing"), "-o", "ndjson", &line], input)
+    };
+
+    for (line, input, expected) in [
+        ("from @sales-1.csv select shop", "", json!(["b", "a", "b"])),
+        ("from @sales-*.csv group sum amount", "", json!([{"sum_amount": 18}])),
+        ("from @sales-1.csv --text amount limit 1", "", json!([{"shop": "b", "amount": "5"}])),
+        ("from @sales-1.csv join @shops.ndjson on shop select shops.town", "", json!(["Ely"])),
+        ("from - anti join @shops.ndjson on shop select amount", sales, json!([5, 1])),
+        ("from - select n", "\n{\"n\": 1}\n", json!([1])),
+        ("from -", "", json!([])),
+    ] {
+        let ran = ask(line, input);
+        assert_eq!((ran.code, json!(ran.objects())), (0, expected), "{line}: {}", ran.err);
+        assert!(!ran.err.contains("directory"), "{line}: {}", ran.err);
+    }
+    for (line, code, expected) in [
+        ("from @none.csv", 3, "none.csv"),
+        ("from @broken.ndjson group count", 2, "broken.ndjson: line 2"),
+        ("from - union -", 2, "only once"),
+        ("from @sales-1.csv --on-conflict skip", 2, "only reads"),
+    ] {
+        let ran = ask(line, sales);
+        assert!(ran.code == code && ran.err.contains(expected), "{line}: {} {}", ran.code, ran.err);
+    }
+    assert!(!folder.path().join("missing").exists());
+
+    let mut shell = shop(&[]);
+    let line = format!("from {} left join people on shop into unused", path("sales-1.csv"));
+    assert_eq!(results(&mut shell, &line), json!([{"inserted": 3}]));
+    assert_refused(&mut shell, "from - limit 1", &["the commands come from it"]);
+}
+
+#[test]
+fn sql_and_the_syntax_of_mongodb_get_one_hint() {
+    let mut shell = shop(&[]);
+    for line in [
+        "SELECT * FROM orders;",
+        "insert into orders values (1)",
+        "update orders set n = 1",
+        "delete from orders",
+        "create table t (n int)",
+        "db.orders.find({n: 1})",
+        "show dbs",
+    ] {
+        assert_refused(&mut shell, line, &["neither SQL nor MongoDB", "docs/pipelines.md"]);
+    }
+    shell.done("create table [\"n\"]");
+    shell.done("create from");
+    shell.done("delete from --yes");
+}
