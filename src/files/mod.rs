@@ -88,7 +88,7 @@ pub use format::FileFormat;
 pub use format::FileFormat as Form;
 pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
-    OnConflict,
+    OnConflict, PipelineFile,
 };
 pub use pattern::matching_paths;
 #[doc(hidden)]

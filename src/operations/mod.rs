@@ -39,8 +39,10 @@ mod read;
 mod tests;
 mod write;
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use psdb_core::client::DocumentFile;
 use psdb_core::client::StaleReads;
 use psdb_core::{Client, Database, Error};
 
@@ -74,6 +76,8 @@ pub struct Documents {
     database: Database,
     reading: Reading,
     key: Option<IdempotencyKey>,
+    /// The names that stand for files in pipelines.
+    files: Vec<(String, Arc<dyn DocumentFile>)>,
 }
 
 impl Documents {
@@ -81,7 +85,8 @@ impl Documents {
     /// snapshot. Nothing is sent.
     pub fn new(client: &Client, database: &str) -> Documents {
         let database = client.database(database);
-        Documents { client: client.clone(), database, reading: Reading::Latest, key: None }
+        let (client, reading) = (client.clone(), Reading::Latest);
+        Documents { client, database, reading, key: None, files: Vec::new() }
     }
 
     /// The same documents, whose reads see another state.
@@ -96,6 +101,13 @@ impl Documents {
     pub fn with_key(self, key: IdempotencyKey) -> Documents {
         let client = self.client.named(key.name());
         Documents { key: Some(key), ..Documents::new(&client, self.database.name()) }
+    }
+
+    /// The same documents, in whose pipelines `name` stands for a file.
+    #[doc(hidden)]
+    pub fn with_file(mut self, name: &str, file: impl DocumentFile + 'static) -> Documents {
+        self.files.push((name.to_owned(), Arc::new(file)));
+        self
     }
 
     /// The database that has them.

@@ -1,5 +1,6 @@
 //! Reads of documents: by id, by a unique value, by a query, and by a pipeline.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::client::{
@@ -110,7 +111,8 @@ impl Documents {
 
     pub(super) fn steps(&self, spec: PipelineSpec) -> Pipeline {
         let all = self.stale().map_or_else(|| self.database.pipeline(), |stale| stale.pipeline());
-        all.described_by(spec)
+        let add = |all: Pipeline, (name, file): &(String, _)| all.with_file(name, Arc::clone(file));
+        self.files.iter().fold(all, add).described_by(spec)
     }
 
     fn search(&self, spec: QuerySpec) -> Search {

@@ -168,7 +168,7 @@ async fn an_index_can_add_months_and_cannot_name_a_zone() {
     let loans = cluster.client().create_database("loans").await.expect("creates");
     loans.insert_one(&json!({"day": "2024-01-31"})).await.expect("inserts");
     let due = "(date.fromisoformat(d['day']) + relativedelta(months=1)).day";
-    loans.create_index(&format!("lambda d: {due}")).await.expect("creates");
+    loans.create_index(format!("lambda d: {due}")).await.expect("creates");
     assert_eq!(loans.count(format!("lambda d: {due} == 29")).await.expect("counts").count, 1);
 
     let local = "lambda d: datetime.fromisoformat(d['at']).astimezone(ZoneInfo('Asia/Tokyo')).hour";

@@ -16,6 +16,7 @@ mod databases;
 mod fields;
 mod known_types;
 mod options;
+mod pipeline_file;
 mod report;
 mod stop;
 mod store;
@@ -26,6 +27,7 @@ use std::time::Duration;
 
 pub use fields::FieldTypes;
 pub use options::{ImportOptions, OnConflict};
+pub use pipeline_file::PipelineFile;
 pub use report::{FailedDocument, ImportError, ImportEvent, ImportSummary};
 
 use super::batches::{DocumentBatch, DocumentBatches, batches};

@@ -3,6 +3,7 @@
 //! Invariant: a name stands for a file only if the caller has given that file. So no request to a
 //! node makes it read one.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::types::Result;
 
 /// Documents that are in no database.
 #[doc(hidden)]
-pub trait DocumentFile: Send + Sync {
+pub trait DocumentFile: Debug + Send + Sync {
     /// Reads all of them, in batches. A pipeline calls this once for each step that names it.
     fn read(&self) -> ResultStream<Vec<EncodedDocument>>;
 
