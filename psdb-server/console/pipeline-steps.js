@@ -88,10 +88,24 @@ const WINDOW_FUNCTION = [
   { name: "function", label: "Function", type: "choice", options: WINDOW_FUNCTIONS },
   ...AGGREGATE.slice(1, -1),
   { name: "buckets", label: "Buckets", type: "integer", when: (it) => it.function === "ntile" },
-  { name: "rows", label: "Distance", type: "integer", optional: true, example: "1", when: isNeighbour },
+  {
+    name: "rows",
+    label: "Distance",
+    type: "integer",
+    optional: true,
+    example: "1",
+    when: isNeighbour,
+  },
   { name: "frame", label: "Over", type: "choice", options: FRAMES, when: hasFrame },
   { name: "preceding", label: "Before", type: "integer", when: isMoving },
-  { name: "following", label: "After", type: "integer", optional: true, example: "0", when: isMoving },
+  {
+    name: "following",
+    label: "After",
+    type: "integer",
+    optional: true,
+    example: "0",
+    when: isMoving,
+  },
   NAME,
 ];
 /** @type {Field[]} */
@@ -163,7 +177,13 @@ export const KINDS = {
   window: {
     title: "Window",
     fields: [
-      { name: "partition", label: "partition key", type: "rows", optional: true, fields: [lambda("value", "For each")] },
+      {
+        name: "partition",
+        label: "partition key",
+        type: "rows",
+        optional: true,
+        fields: [lambda("value", "For each")],
+      },
       { name: "order", label: "sort key", type: "rows", optional: true, fields: SORT_KEY },
       { name: "functions", label: "function", type: "rows", fields: WINDOW_FUNCTION },
     ],
