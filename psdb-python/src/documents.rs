@@ -151,7 +151,8 @@ impl Documents {
     fn pipeline(&self, py: Python<'_>, steps: Steps) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
         let work = async move {
-            Rows::first(process, client, Source::Query(it.pipeline(steps.0).await?.into())).await
+            let (it, spec) = steps.on(it);
+            Rows::first(process, client, Source::Query(it.pipeline(spec).await?.into())).await
         };
         Ok(Call::new(process, work))
     }
@@ -176,7 +177,10 @@ impl Documents {
     }
 
     fn explain_pipeline(&self, py: Python<'_>, steps: Steps, analyze: bool) -> PyResult<Call> {
-        self.call(py, async move |it| Ok(plan(&it.explain_pipeline(steps.0, analyze).await?)))
+        self.call(py, async move |it| {
+            let (it, spec) = steps.on(it);
+            Ok(plan(&it.explain_pipeline(spec, analyze).await?))
+        })
     }
 
     fn describe(&self, py: Python<'_>, limit: u64, examples: usize) -> PyResult<Call> {

@@ -30,7 +30,7 @@ pub(crate) struct Files(Client);
 /// `header_line` 0.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-struct Options {
+pub(crate) struct Options {
     format: Option<String>,
     encoding: Option<String>,
     on_conflict: String,
@@ -127,9 +127,13 @@ impl Files {
         options.format = format.as_deref().map(form).transpose().or_raise(py)?;
         options.for_spreadsheets = for_spreadsheets;
         let (process, documents) = self.0.documents(py, database)?;
+        let (documents, spec) = match steps.map(|steps| steps.on(documents.clone())) {
+            Some((with_files, spec)) => (with_files, Some(spec)),
+            None => (documents, None),
+        };
         Ok(Call::new(process, async move {
-            let export = Export::of(&documents).options(options);
-            let export = steps.into_iter().fold(export, |export, steps| export.pipeline(steps.0));
+            let export =
+                spec.into_iter().fold(Export::of(&documents).options(options), Export::pipeline);
             let done = export.to_path(&path).await.map_err(|error| {
                 let message = format!("{}: {error}", path.display());
                 Failure::of_file(error, message)
@@ -247,7 +251,7 @@ pub(crate) fn verify_backup(
 }
 
 impl Options {
-    fn checked(self) -> Result<ImportOptions> {
+    pub(crate) fn checked(self) -> Result<ImportOptions> {
         let mut options = ImportOptions::default();
         options.format = self.format.as_deref().map(form).transpose()?;
         options.encoding = self.encoding;

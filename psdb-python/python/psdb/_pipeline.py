@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from os import PathLike, fspath, stat
+from pathlib import PurePath
 from typing import Any, Generic, TypeVar
 
 from . import _native
@@ -15,12 +17,14 @@ from ._arguments import (
     condition,
     is_lambda,
     selection,
+    several,
     value,
 )
 from ._errors import InvalidQuery
-from ._files import ExportFormat, exported
+from ._files import ExportFormat, ImportOptions, exported, import_options, import_paths
 from ._lambdas import Argument, Purpose, item_in, other_names, with_field
 from ._lambdas.parameters import sent_parameters
+from ._lambdas.terms import RESERVED
 from ._models import reader
 from ._reports import Plan
 from ._results import Results
@@ -30,10 +34,24 @@ from .aggregates import Aggregate, Descending
 
 T = TypeVar("T")
 
+# The paths and the options of each file, by the name that stands for it.
+Files = Mapping[str, tuple[list[Path], dict[str, Any]]]
+
 
 def descending(key: Lambda[Any]) -> Descending:
     """A key of `Pipeline.sort` or `aggregates.top` whose largest values come first."""
     return Descending(key)
+
+
+def file_source(path: Path | Iterable[Path], options: ImportOptions) -> tuple[str, Files]:
+    """The name that stands for some files in a pipeline, which no database has, and these files."""
+    paths = import_paths(path)
+    for each in paths:
+        stat(each)
+    names = [path] if isinstance(path, str) else paths
+    name = ", ".join(fspath(it).encode(errors="replace").decode() for it in names)
+    name = name if "." in name else f"./{name}"
+    return name, {name: (paths, import_options(options))}
 
 
 class Pipeline(Generic[T]):
@@ -48,13 +66,16 @@ class Pipeline(Generic[T]):
         source: tuple[_native.Client, str, bool, Parameters],
         model: Argument,
         steps: tuple[tuple[Any, ...], ...] = (),
+        files: Files | None = None,
     ) -> None:
         self._run = run
         self._source = source
         self._client, self._name, strict, self._parameters = source
         self._model = model
         self._steps = steps
-        self._spec = (steps, strict, sent_parameters(self._parameters))
+        self._files = files or {}
+        listed = [(name, *file) for name, file in self._files.items()]
+        self._spec = (steps, strict, sent_parameters(self._parameters), listed)
 
     def filter(self, function: Lambda[T]) -> Pipeline[T]:
         """Keeps the results for which the lambda is true."""
@@ -83,20 +104,69 @@ class Pipeline(Generic[T]):
 
     def join(
         self,
-        database: str,
-        on: Lambda[T],
+        database: str | PathLike[str] | Pipeline[Any],
+        on: Lambda[T] | Sequence[Lambda[T]],
         *,
-        field: str = "_id",
+        field: str | Sequence[str] = "_id",
         name: str | None = None,
         left: bool = False,
+        exists: bool | None = None,
     ) -> Pipeline[Document]:
         """Adds each document of `database` whose `field` equals `on`, as the field `name`.
 
-        The name is that of the database by default. `left` keeps results without a match.
+        A file is a `pathlib.Path`, or what `from_file` returns. The name is that of the database or
+        the file by default. `on` and `field` can be lists of the same length. `left` keeps results
+        without a match. With `exists`, it only keeps the results that have a match, or have none.
         """
-        name = name or database
-        step = ("join", database, self._value(on), field, name, left)
-        return self._then(with_field(self._model, name, None), *step)
+        other = self._other(database)
+        if other._steps:
+            raise InvalidQuery("a join takes a database or a file; insert these results first")
+        keys, fields = [self._value(key) for key in several(on)], several(field)
+        if not keys or len(keys) != len(fields):
+            raise InvalidQuery("a join needs one field for each key")
+        name = name or (PurePath(other._name).name.split(".")[0] if other._files else other._name)
+        first, *more = zip(keys, fields, strict=True)
+        known = with_field(self._model, name, None) if exists is None else self._model
+        return self._with(other)._then(known, "join", other._name, *first, name, left, exists, more)
+
+    def union(self, other: str | PathLike[str] | Pipeline[Any]) -> Pipeline[Any]:
+        """Returns its own results, and then those of a database, a file or another pipeline."""
+        inner = self._other(other)
+        known = self._model if inner._model is self._model else None
+        return self._with(inner)._then(known, "union", inner._name, inner._steps)
+
+    def let(self, **values: Pipeline[Any]) -> Pipeline[T]:
+        """Makes the only result of each pipeline a parameter of later lambdas that are texts.
+
+        Without a result it is None. After a group with one field, it is that field.
+        """
+        longer = self
+        for name, inner in values.items():
+            if name in RESERVED:
+                raise InvalidQuery(f"{name!r} is a name of PSDB; choose another one")
+            longer = longer._with(inner)._keeping("let", inner._name, inner._steps, name)
+        return longer
+
+    def window(
+        self,
+        *,
+        partition: Lambda[T] | Sequence[Lambda[T]] = (),
+        order: Lambda[T] | Descending | Sequence[Lambda[T] | Descending] = (),
+        **functions: Aggregate,
+    ) -> Pipeline[Document]:
+        """Adds fields that depend on the other results of a partition, from `psdb.aggregates`.
+
+        An aggregate is that of the whole partition, unless it has `.running()` or `.moving(n)`.
+        """
+        keys = [self._value(key) for key in several(partition)]
+        by = self._by((order,) if isinstance(order, Descending) else tuple(several(order)))
+        known = self._model
+        for name, function in functions.items():
+            if not isinstance(function, Aggregate):
+                raise InvalidQuery(f"{name} is none of psdb.aggregates; set() computes a field")
+            known = with_field(known, name, None)
+        computed = [self._aggregate(*it) for it in functions.items()]
+        return self._then(known, "window", keys, by, computed)
 
     def group(self, *fields: str, **computed: Lambda[T] | Aggregate) -> Pipeline[Document]:
         """Returns one result for each group, with its keys and its aggregates.
@@ -110,8 +180,7 @@ class Pipeline(Generic[T]):
         aggregates = []
         for name, item in computed.items():
             if isinstance(item, Aggregate):
-                argument = None if item.value is None else self._value(item.value)
-                aggregates.append((name, item.function, argument, item.number, self._by(item.by)))
+                aggregates.append(self._aggregate(name, item))
             else:
                 keys.append((name, self._value(item)))
         return self._then(None, "group", keys, aggregates)
@@ -185,6 +254,24 @@ class Pipeline(Generic[T]):
             for key in keys
         ]
 
+    def _aggregate(self, name: str, item: Aggregate) -> tuple[object, ...]:
+        argument = None if item.value is None else self._value(item.value)
+        return name, item.function, argument, item.number, self._by(item.by), item.frame
+
+    def _other(self, source: str | PathLike[str] | Pipeline[Any]) -> Pipeline[Any]:
+        """A `str` is never a file, because it may be a name that a user has typed."""
+        if isinstance(source, Pipeline):
+            return source
+        name, files = file_source(source, {}) if isinstance(source, PathLike) else (source, None)
+        return Pipeline(self._run, (self._client, name, False, None), None, files=files)
+
+    def _with(self, inner: Pipeline[Any]) -> Pipeline[T]:
+        """Takes over the parameters and the files of a pipeline that becomes a part of a step."""
+        parameters = _merged("values", self._parameters or {}, inner._parameters or {})
+        files = _merged("options", self._files, inner._files)
+        source = (*self._source[:3], parameters or None)
+        return Pipeline(self._run, source, self._model, self._steps, files)
+
     def _adding(self, name: str, known: Argument, *step: object) -> Pipeline[Any]:
         """Appends a step that adds a field."""
         longer = self._then(with_field(self._model, name, known), *step)
@@ -198,7 +285,14 @@ class Pipeline(Generic[T]):
         return self._then(self._model, *step)
 
     def _then(self, known: Argument, *step: object) -> Pipeline[Any]:
-        return Pipeline(self._run, self._source, known, (*self._steps, step))
+        return Pipeline(self._run, self._source, known, (*self._steps, step), self._files)
+
+
+def _merged(what: str, own: Mapping[str, T], other: Mapping[str, T]) -> dict[str, T]:
+    for name in own.keys() & other.keys():
+        if own[name] != other[name]:
+            raise InvalidQuery(f"two parts of the pipeline have different {what} for {name!r}")
+    return {**own, **other}
 
 
 def _inserted(reply: Any) -> int:

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from types import CoroutineType
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Self, TypeVar, Unpack, overload
 
 from . import _native
-from ._arguments import Document
+from ._arguments import Document, Parameters, Path
 from ._database import Database
 from ._errors import Closed
+from ._files import ImportOptions
+from ._pipeline import Pipeline, file_source
 from ._runner import Runner, need_async, need_blocking, nothing, wait
 
 T = TypeVar("T")
@@ -33,6 +35,32 @@ class Scope:
 
     def __getitem__(self, name: str) -> Database[Document]:
         return self.database(name)
+
+    def from_file(
+        self,
+        path: Path | Iterable[Path],
+        *,
+        strict: bool = False,
+        parameters: Parameters = None,
+        **options: Unpack[ImportOptions],
+    ) -> Pipeline[Document]:
+        """Begins a pipeline over the rows of a file, a pattern or several files. Nothing is stored.
+
+        The files are read when the pipeline runs, as `Database.import_file` reads them.
+        """
+        name, files = file_source(path, options)
+        return Pipeline(self._run, (self._inside(), name, strict, parameters), None, files=files)
+
+    def from_values(
+        self, values: Iterable[object], *, strict: bool = False, parameters: Parameters = None
+    ) -> Pipeline[Any]:
+        """Begins a pipeline over these values. A `range` can have any length."""
+        step = (
+            ("range", (values.start, values.stop, values.step))
+            if isinstance(values, range)
+            else ("values", list(values))
+        )
+        return Pipeline(self._run, (self._inside(), "", strict, parameters), None, (step,))
 
     # Without this, `in` and `for` would ask `__getitem__` for 0, 1, 2 and so on.
     __iter__ = None
