@@ -6,18 +6,20 @@
 use std::fmt::Write as _;
 
 use super::time::Time;
-use super::{DAY, DateTime, HOUR, SECOND, calendar, plus};
+use super::{DAY, DateTime, SECOND, calendar, plus};
 use crate::query::eval::arguments::{Given, index_of};
 use crate::query::eval::exception::{Eval, raised, type_error, value_error};
 use crate::query::eval::object::Object;
 
-/// Far more months and days than lie between any two dates.
+/// Far more years and days than lie between any two dates.
 const MAX_COUNT: i128 = 999_999_999;
 
-/// A `relativedelta`. The months are added first.
+/// A `relativedelta`. The years and months are added first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Relative {
-    pub(super) months: i128,
+    years: i128,
+    /// From -11 to 11. As in dateutil, its sign may differ from that of the years.
+    months: i128,
     pub(super) microseconds: i128,
 }
 
@@ -38,24 +40,35 @@ impl Relative {
 
         let [years, months, days, weeks] =
             counts.map(|it| it.as_ref().map_or(Ok(0), index_of).map(i128::from));
-        Relative::new(12 * years? + months?, (7 * weeks? + days?) * i128::from(DAY))
+        Relative::new([years?, months?], (7 * weeks? + days?) * i128::from(DAY))
     }
 
-    pub(super) fn new(months: i128, microseconds: i128) -> Eval<Relative> {
-        if months.abs().max(microseconds.abs() / i128::from(DAY)) > MAX_COUNT {
+    fn new([years, months]: [i128; 2], microseconds: i128) -> Eval<Relative> {
+        let (years, months) = (years + months / 12, months % 12);
+        if years.abs().max(microseconds.abs() / i128::from(DAY)) > MAX_COUNT {
             return Err(raised("OverflowError", "relativedelta is too large"));
         }
-        Ok(Relative { months, microseconds })
+        Ok(Relative { years, months, microseconds })
+    }
+
+    pub(super) fn plus(self, other: Relative) -> Eval<Relative> {
+        let months = [self.years + other.years, self.months + other.months];
+        Relative::new(months, self.microseconds + other.microseconds)
+    }
+
+    /// A number that is equal only for equal ones, and 0 for no distance.
+    pub(super) fn key(self) -> i128 {
+        (self.years << 88) + (self.months << 80) + self.microseconds
     }
 
     pub(crate) fn times(self, factor: i64) -> Eval<Relative> {
         let factor = i128::from(factor).clamp(-1 << 56, 1 << 56);
-        Relative::new(self.months * factor, self.microseconds * factor)
+        Relative::new([self.years * factor, self.months * factor], self.microseconds * factor)
     }
 
     /// The time that is this much later. A day that its month lacks becomes the last one.
     pub(super) fn after(self, time: &DateTime) -> Eval<DateTime> {
-        let months = 12 * time.year + time.month - 1 + self.months as i64;
+        let months = 12 * time.year + time.month - 1 + (12 * self.years + self.months) as i64;
         let (year, month) = (months.div_euclid(12), months.rem_euclid(12) + 1);
         if !(1..=9_999).contains(&year) {
             return Err(value_error(format!("year {year} is out of range")));
@@ -69,10 +82,10 @@ impl Relative {
         let mut months = i128::from(12 * (later.year - earlier.year) + later.month - earlier.month);
         let sign = if super::distance(later, earlier)? < 0 { -1 } else { 1 };
         loop {
-            let reached = Relative { months, microseconds: 0 }.after(earlier)?;
+            let reached = Relative::new([0, months], 0)?.after(earlier)?;
             let microseconds = super::distance(later, &reached)?;
             if sign * microseconds >= 0 {
-                return Ok(Relative { months, microseconds });
+                return Relative::new([0, months], microseconds);
             }
             months -= sign;
         }
@@ -80,16 +93,16 @@ impl Relative {
 
     /// Its attributes, the largest unit first.
     pub(super) fn parts(self) -> [(&'static str, i128); 7] {
-        let Relative { months, microseconds } = self;
-        let [day, hour, second] = [DAY, HOUR, SECOND].map(i128::from);
+        let Relative { years, months, microseconds } = self;
+        let seconds = microseconds.div_euclid(SECOND.into());
         [
-            ("years", months / 12),
-            ("months", months % 12),
-            ("days", microseconds / day),
-            ("hours", microseconds % day / hour),
-            ("minutes", microseconds % hour / (60 * second)),
-            ("seconds", microseconds / second % 60),
-            ("microseconds", microseconds % second),
+            ("years", years),
+            ("months", months),
+            ("days", seconds / 86_400),
+            ("hours", seconds / 3_600 % 24),
+            ("minutes", seconds / 60 % 60),
+            ("seconds", seconds % 60),
+            ("microseconds", microseconds.rem_euclid(SECOND.into())),
         ]
     }
 

@@ -88,7 +88,7 @@ impl Time {
             Time::Delta(length) => (3, *length),
             Time::Zone(east) => (4, (*east).into()),
             Time::NamedZone(zone) => (5, zone.0.into()),
-            Time::Relative(it) => (6, (it.months << 80) + it.microseconds),
+            Time::Relative(it) => (6, it.key()),
         }
     }
 
@@ -214,8 +214,7 @@ pub(crate) fn binary<'a>(
             later.map(if is_date { Date } else { Time::DateTime })
         }
         (Add | Subtract, Some(Time::Relative(a)), Some(Time::Relative(b))) => {
-            Relative::new(a.months + sign * b.months, a.microseconds + sign * b.microseconds)
-                .map(Time::Relative)
+            b.times(sign as i64).and_then(|b| a.plus(b)).map(Time::Relative)
         }
         (Multiply, Some(Time::Relative(it)), None) | (Multiply, None, Some(Time::Relative(it))) => {
             let factor = if a.time().is_some() { b } else { a };
