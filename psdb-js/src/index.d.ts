@@ -156,7 +156,7 @@ export interface Database<T> {
   /** Runs steps in the form of the HTTP API, with a `Lambda` in place of each text of one. */
   pipeline<V = unknown>(
     steps: readonly object[],
-    options?: CallOptions & { strict?: boolean },
+    options?: CallOptions & { strict?: boolean; pipelines?: readonly object[] },
   ): Results<V>;
 
   /** Switches on the feed, which `changes` and `live` need. */

@@ -6,6 +6,8 @@
 //!
 //! **See also:** `steps`, for the messages.
 
+use std::mem::take;
+
 use bytes::Bytes;
 use psdb::operations::{Documents, Effect, Operation, Rows};
 use psdb::proto::v1;
@@ -43,7 +45,7 @@ impl Api {
         operation: Operation,
         mut request: v1::RunPipelineRequest,
     ) -> Result<Admitted> {
-        let steps = steps::read(std::mem::take(&mut request.steps))?;
+        let steps = steps::read(take(&mut request.steps), take(&mut request.pipelines))?;
         let mut spec = PipelineSpec { steps, strict: request.strict, ..PipelineSpec::default() };
         let source = request.target();
         permit.note_transaction(source.transaction);

@@ -9,18 +9,36 @@ use psdb::{Error, Result};
 
 use super::parameters;
 
+/// More than a request has steps.
+const MAX_PIPELINES: usize = 64;
+
+/// The inner pipelines that no step has named yet. So none is used twice, or within itself.
+type Unused = Vec<v1::InnerPipeline>;
+
 /// Decodes all steps. An error names its step as those of the core do.
-pub(super) fn read(steps: Vec<v1::PipelineStep>) -> Result<Vec<Step>> {
-    let numbered = steps.into_iter().zip(1_usize..).map(|(requested, number)| {
-        let refused = |reason| Error::InvalidRequest { reason: format!("step {number}{reason}") };
-        step(requested).map_err(refused)
-    });
-    numbered.collect()
+pub(super) fn read(steps: Vec<v1::PipelineStep>, mut inner: Unused) -> Result<Vec<Step>> {
+    let refused = |reason| Error::InvalidRequest { reason };
+    if inner.len() > MAX_PIPELINES {
+        return Err(refused(format!("{} pipelines, the limit is {MAX_PIPELINES}", inner.len())));
+    }
+    let steps = numbered(steps, &mut inner).map_err(refused)?;
+    match inner.first() {
+        Some(unused) => Err(refused(format!("no step names the pipeline '{:.64}'", unused.name))),
+        None => Ok(steps),
+    }
+}
+
+fn numbered(steps: Vec<v1::PipelineStep>, unused: &mut Unused) -> Result<Vec<Step>, String> {
+    let decode = |(requested, number): (_, usize)| {
+        step(requested, unused).map_err(|reason| format!("step {number}{reason}"))
+    };
+    steps.into_iter().zip(1..).map(decode).collect()
 }
 
 /// Decodes one step. An error is the text after its number.
-fn step(requested: v1::PipelineStep) -> Result<Step, String> {
+fn step(requested: v1::PipelineStep, unused: &mut Unused) -> Result<Step, String> {
     use v1::pipeline_step::Step as Kind;
+    use v1::union_step::Source;
     Ok(match requested.step.ok_or(": it is empty, or of an unknown kind")? {
         Kind::Filter(text) => Step::Filter(lambda(text)),
         Kind::Select(text) => Step::Select(lambda(text)),
@@ -34,10 +52,13 @@ fn step(requested: v1::PipelineStep) -> Result<Step, String> {
         Kind::Sample(v1::SampleStep { size, seed }) => Step::Sample { size, seed },
         Kind::InsertInto(database) => Step::InsertInto(database),
         Kind::Window(requested) => Step::Window(window(requested)?),
-        Kind::Union(pipeline) => Step::Union(inner(pipeline, "union")?),
-        Kind::Let(v1::LetStep { name, pipeline }) => {
-            Step::Let { name, value: inner(pipeline.ok_or(" (let): it has no pipeline")?, "let")? }
+        Kind::Union(union) => {
+            Step::Union(match union.source.ok_or(" (union): it has no source")? {
+                Source::Database(name) => Subpipeline::new(&name, Vec::new()),
+                Source::Pipeline(name) => inner(&name, unused, "union")?,
+            })
         }
+        Kind::Let(it) => Step::Let { name: it.name, value: inner(&it.pipeline, unused, "let")? },
         Kind::Values(given) => {
             let values: Result<_> =
                 given.values.iter().map(|it| parameters::read_value("a value", it)).collect();
@@ -49,11 +70,13 @@ fn step(requested: v1::PipelineStep) -> Result<Step, String> {
     })
 }
 
-fn inner(pipeline: v1::InnerPipeline, kind: &str) -> Result<Subpipeline, String> {
-    let numbered = pipeline.steps.into_iter().zip(1_usize..).map(|(requested, number)| {
-        step(requested).map_err(|reason| format!(" ({kind}): step {number}{reason}"))
-    });
-    Ok(Subpipeline::new(&pipeline.database, numbered.collect::<Result<_, _>>()?))
+/// Decodes the pipeline with this name, for a step of this `kind`.
+fn inner(name: &str, unused: &mut Unused, kind: &str) -> Result<Subpipeline, String> {
+    let missing =
+        || format!(" ({kind}): there is no pipeline '{name:.64}', or another step has it");
+    let found = unused.remove(unused.iter().position(|it| it.name == name).ok_or_else(missing)?);
+    let steps = numbered(found.steps, unused).map_err(|reason| format!(" ({kind}): {reason}"))?;
+    Ok(Subpipeline::new(&found.database, steps))
 }
 
 fn join(requested: v1::JoinStep) -> Join {

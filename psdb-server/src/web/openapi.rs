@@ -223,6 +223,9 @@ impl Schemas {
             FieldType::Json => json!({}),
             FieldType::Flag => json!({"type": "boolean"}),
             FieldType::Count(max) => json!({"type": "integer", "minimum": 0, "maximum": max}),
+            FieldType::Integer => {
+                json!({"type": "integer", "minimum": i64::MIN, "maximum": i64::MAX})
+            }
             FieldType::Fraction => json!({"type": "number"}),
             FieldType::Named(names) => json!({"type": "string", "enum": names}),
             FieldType::Message(message) => self.message(message, side),

@@ -59,6 +59,8 @@ pub(super) enum FieldType {
     Flag,
     /// A whole number up to this one.
     Count(u64),
+    /// A whole number of 64 bits, with a sign.
+    Integer,
     Fraction,
     /// The names of the values, by their number.
     Named(Vec<String>),
@@ -200,6 +202,7 @@ impl<'d> Types<'d> {
             Type::Bool => FieldType::Flag,
             Type::Uint32 => FieldType::Count(u32::MAX.into()),
             Type::Uint64 | Type::Fixed64 => FieldType::Count(u64::MAX),
+            Type::Int64 => FieldType::Integer,
             Type::Double => FieldType::Fraction,
             Type::Enum => {
                 let values = &self.enums[name.trim_start_matches(".psdb.v1.")].value;

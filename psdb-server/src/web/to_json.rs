@@ -83,6 +83,7 @@ fn value(kind: &FieldType, Wire { number, bytes }: Wire<'_>, out: &mut Vec<u8>) 
         FieldType::Json => out.extend_from_slice(if bytes.is_empty() { b"null" } else { bytes }),
         FieldType::Flag => write(&(number != 0), out),
         FieldType::Count(_) => write(&number, out),
+        FieldType::Integer => write(&number.cast_signed(), out),
         FieldType::Fraction => write(&f64::from_bits(number), out),
         FieldType::Named(names) => write(names[number as usize].as_str(), out),
         FieldType::Message(inner) => {

@@ -127,9 +127,11 @@ fn value(field: &FieldSchema, json: JsonText<'_>, out: &mut Vec<u8>) -> Encoded 
                 json.string().ok_or_else(|| FieldMistake::new("must be a valid string"))?;
             scalar(field, &string, out)
         }
-        FieldType::Json | FieldType::Flag | FieldType::Count(_) | FieldType::Fraction => {
-            scalar(field, json.text(), out)
-        }
+        FieldType::Json
+        | FieldType::Flag
+        | FieldType::Count(_)
+        | FieldType::Integer
+        | FieldType::Fraction => scalar(field, json.text(), out),
     }
 }
 
@@ -167,6 +169,10 @@ fn scalar(field: &FieldSchema, text: &str, out: &mut Vec<u8>) -> Encoded {
             number
                 .filter(|it| it <= max)
                 .ok_or_else(|| must_be(&format!("a whole number from 0 to {max}")))?
+        }
+        FieldType::Integer => {
+            let number = text.strip_suffix(".0").unwrap_or(text).parse::<i64>();
+            number.map_err(|_| must_be("a whole number of 64 bits"))?.cast_unsigned()
         }
         FieldType::Fraction => {
             let number = text.parse().map_err(|_| must_be("a number"))?;

@@ -8,6 +8,7 @@ use psdb::proto::v1::group_aggregate::{Count, Function, Neighbour, Percentile, T
 use psdb::proto::v1::pipeline_service_client::PipelineServiceClient;
 use psdb::proto::v1::pipeline_step::Step;
 use psdb::proto::v1::transaction_service_client::TransactionServiceClient;
+use psdb::proto::v1::union_step::Source;
 use psdb::protocol::{AccessChange, Right};
 use psdb::query::pipeline::Join;
 use psdb::wire::status::reason_of;
@@ -139,8 +140,15 @@ fn of_films(steps: impl IntoIterator<Item = Step>) -> v1::RunPipelineRequest {
     v1::RunPipelineRequest { database: "films".into(), steps, ..Default::default() }
 }
 
-fn inner(database: &str, steps: impl IntoIterator<Item = Step>) -> v1::InnerPipeline {
-    v1::InnerPipeline { database: database.into(), steps: of_films(steps).steps }
+/// A request whose `step` may name the pipeline `it`, which has `inner` on `database`.
+fn with_inner(step: Step, database: &str, inner: Step) -> v1::RunPipelineRequest {
+    let (name, steps) = ("it".into(), of_films([inner]).steps);
+    let pipelines = vec![v1::InnerPipeline { name, database: database.into(), steps }];
+    v1::RunPipelineRequest { pipelines, ..of_films([step]) }
+}
+
+fn union(source: Source) -> Step {
+    Step::Union(v1::UnionStep { source: Some(source) })
 }
 
 fn of(expression: &str) -> String {
@@ -359,32 +367,43 @@ async fn windows_and_given_results_have_their_meaning() {
 
     let range = Step::Range(v1::RangeStep { start: 3, end: 0, step: Some(-2), name: None });
     let values = Step::Values(v1::ValuesStep { values: vec!["\"x\"".into()] });
-    let both = of_films([values, Step::Union(inner("", [range]))]);
+    let it = || union(Source::Pipeline("it".into()));
+    let mut both = with_inner(it(), "", range);
+    both.steps.insert(0, v1::PipelineStep { step: Some(values) });
     assert_eq!(node.run(both).await.expect("runs"), json!(["x", 3, 1]));
+
+    for (wrong, expected) in [
+        (with_inner(it(), "films", it()), "step 1 (union): step 1 (union): there is no pipeline"),
+        (with_inner(Step::Limit(1), "films", Step::Limit(1)), "no step names the pipeline 'it'"),
+    ] {
+        let refused = node.run(wrong).await.expect_err(expected);
+        assert!(refused.message().contains(expected), "{refused:?}");
+    }
 }
 
 #[tokio::test]
 async fn a_pipeline_within_a_step_needs_the_rights_and_reads_no_file() {
     let node = Node::start(&[]).await;
-    let steps = |database: &str| {
-        let first = |database| Some(inner(database, [Step::Limit(1)]));
-        let exists = v1::JoinStep { exists: Some(true), ..join(database) };
+    let requests = |database: &str| {
+        let (it, all) =
+            (|| union(Source::Pipeline("it".into())), || union(Source::Database(database.into())));
+        let value = Step::Let(v1::LetStep { name: "n".into(), pipeline: "it".into() });
+        let exists = Step::Join(v1::JoinStep { exists: Some(true), ..join(database) });
         [
-            Step::Union(inner(database, [])),
-            Step::Let(v1::LetStep { name: "it".into(), pipeline: first(database) }),
-            Step::Union(inner("films", [Step::Union(inner(database, []))])),
-            Step::Union(inner("films", [Step::Join(exists)])),
+            of_films([all()]),
+            with_inner(value, database, Step::Limit(1)),
+            with_inner(it(), "films", all()),
+            with_inner(it(), "films", exists),
         ]
     };
-    for (allowed, forbidden) in steps("people").into_iter().zip(steps("best")) {
-        node.run(of_films([allowed])).await.expect("it has the rights");
-        let refused = node.run(of_films([forbidden])).await.expect_err("it may only write there");
+    for (allowed, forbidden) in requests("people").into_iter().zip(requests("best")) {
+        node.run(allowed).await.expect("it has the rights");
+        let refused = node.run(forbidden).await.expect_err("it may only write there");
         assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     }
 
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/airports.ndjson");
-    for step in steps(file) {
-        let request = with_token(of_films([step]), Some(&node.served.tokens[4]));
+    for request in requests(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/airports.ndjson")) {
+        let request = with_token(request, Some(&node.served.tokens[4]));
         let refused = read(node.api(), request).await.expect_err("it is no database");
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
     }
