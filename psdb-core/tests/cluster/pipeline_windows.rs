@@ -107,6 +107,15 @@ async fn a_union_at_one_moment_does_not_see_later_writes() {
 }
 
 #[tokio::test]
+async fn a_union_does_not_return_what_its_pipeline_has_inserted() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let numbers = numbers(&cluster.client(), "numbers", 2_500, 0).await;
+    let twice = numbers.pipeline().union(numbers.pipeline()).select("lambda d: {'n': d['n']}");
+    let inserted = results(twice.insert_into("numbers")).await;
+    assert_eq!(inserted.as_deref(), Ok(r#"[{"inserted": 5000}]"#));
+}
+
+#[tokio::test]
 async fn a_join_on_two_fields_looks_up_each_match_once() {
     let cluster = Cluster::memory().await.expect("starts");
     let client = cluster.client();

@@ -16,7 +16,7 @@ use super::stages::{Computing, Reducing, Slice, Stage, Windowed};
 use crate::client::database::Database;
 use crate::client::scope::Scope;
 use crate::query::pipeline::{
-    Action, Compiled, End, Label, PipelineSpec, Plan, Planned, Report, Surroundings,
+    Action, Compiled, End, Label, PipelineSpec, Plan, Planned, Report, Step, Surroundings,
 };
 use crate::transport::BoxFuture;
 use crate::types::{Error, Feature, Result, Value};
@@ -99,7 +99,14 @@ impl Request {
 
         let mut database = database.clone();
         let others: Vec<_> = spec.joined().filter(|name| !files.contains(name)).collect();
-        if runs && matches!(database.scope(), Scope::OneMoment) && !others.is_empty() {
+        // A union starts late, and must not return what its own pipeline has inserted by then.
+        let reads_own_results = spec.steps.iter().any(|step| matches!(step, Step::Union(_)))
+            && spec.target().is_some_and(|target| others.contains(&target));
+        let needs_snapshot = match database.scope() {
+            Scope::OneMoment => !others.is_empty(),
+            scope => reads_own_results && scope.stands_alone() && max_age.is_none(),
+        };
+        if runs && needs_snapshot {
             let names = others.into_iter().chain(first).map(str::to_owned).collect();
             database = database.client().snapshot_of(names).await?.database(database.name());
         }

@@ -1,5 +1,5 @@
-//! The stages that bring results from elsewhere than the shards of the first database: given values,
-//! a file, and the pipeline of a `union`.
+//! The stages that bring results from elsewhere than the shards of the first database: given
+//! values, a file, and the pipeline of a `union`.
 
 use futures_util::StreamExt as _;
 
