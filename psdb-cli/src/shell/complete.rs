@@ -499,7 +499,10 @@ mod tests {
             ("from fl", &["flights"][..]),
             ("explain analyze from u", &["users"]),
             ("explain f", &["from"]),
-            ("stale 5s from films s", &["select", "set", "sort", "skip", "sample", "strict"]),
+            (
+                "stale 5s from films s",
+                &["select", "set", "semi", "sort", "skip", "sample", "strict"],
+            ),
             ("from films sort year d", &["desc"]),
             ("from films sort year,t", &["title"]),
             ("from films sort made.c", &["made.country"]),

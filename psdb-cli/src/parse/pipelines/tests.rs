@@ -151,7 +151,7 @@ fn a_mistake_names_its_word_and_what_was_expected() {
         ("from db select a..b", &["'a..b' is neither"]),
         ("from db select ''", &["'' is neither"]),
         ("from db select '\"a'", &["not closed"]),
-        ("from db select a, b", &["',' after 'a'", "only 'group' and 'sort' have commas"]),
+        ("from db select a, b", &["',' after 'a'", "only lists of keys have commas"]),
         ("from db sort a b", &["'b' after 'a'; expected a comma, or one of asc, desc, where"]),
         ("from db sort a,", &["ends after ','; expected a field or a lambda"]),
         ("from db sort a,,b", &["unexpected ',' after ','"]),
@@ -181,7 +181,7 @@ fn a_mistake_names_its_word_and_what_was_expected() {
         let failure = parse::line(line).expect_err(line);
         let message = failure.message();
         assert!(parts.iter().all(|part| message.contains(part)), "{line}: {message}");
-        assert!(failure.help().is_some_and(|usage| usage.contains("from DATABASE")), "{line}");
+        assert!(failure.help().is_some_and(|usage| usage.contains("from SOURCE")), "{line}");
     }
 }
 

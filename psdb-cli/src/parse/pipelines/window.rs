@@ -89,7 +89,7 @@ impl Reader<'_> {
         Ok((function, field))
     }
 
-    /// `[running | preceding N|all] [following N|all] [with_ties]`. Without any, it is the partition.
+    /// `[running | preceding N|all] [following N|all] [with_ties]`. Without any it is all.
     fn frame(&mut self) -> Parsed<Frame> {
         let preceding =
             if self.words.take("running")? { Some(u64::MAX) } else { self.distance("preceding")? };

@@ -93,6 +93,7 @@ impl PipelineSpec {
         if steps > MAX_STEPS {
             return Err(refused(format!("{steps} steps, the limit is {MAX_STEPS}")));
         }
+        self.parameters.values()?;
         let mut shared = self.parameters.clone();
         shared.set_now(surroundings.now);
         let mut compiler = Compiler {

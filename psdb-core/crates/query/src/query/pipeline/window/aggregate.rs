@@ -1,8 +1,8 @@
 //! The aggregate of a frame, which rows enter at one end and leave at the other.
 //!
 //! Sums are exact, so a number that leaves takes all of its effect with it. The other aggregates
-//! keep values, within [`FRAME_BYTES`] for all frames of a step. A percentile or the distinct values
-//! of a whole partition come from a sort that spills.
+//! keep values, within [`FRAME_BYTES`] for all frames of a step. A percentile or the distinct
+//! values of a whole partition come from a sort that spills.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 

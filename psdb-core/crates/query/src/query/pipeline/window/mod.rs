@@ -4,7 +4,7 @@
 //! rows ─► Recorder ─► sort ─► WindowReader: one partition into a spool, and out again ─► rows
 //! ```
 //! - `record`: runs all lambdas on a row, where the steps before run, and makes one record.
-//! - `reader`: reads a partition at several positions: the current row, and both ends of each frame.
+//! - `reader`: reads a partition at several positions: the current row, and the ends of frames.
 //! - `aggregate`: the value of a frame that rows enter and leave.
 //!
 //! Invariant: both ends of a frame only move forward, so each row enters and leaves it once.
