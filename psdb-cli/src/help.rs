@@ -424,7 +424,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "from",
-        "from SOURCE [STEP ...] [strict] [to FILE [--format ndjson|json|csv|tsv] [--for-spreadsheets]]",
+        "from SOURCE [STEP ...] [strict] [to FILE [--format ndjson|json|csv|tsv|parquet] [--for-spreadsheets]]",
         "run a pipeline on a database or a file: filter, join, group, rank and sort",
         FROM,
     ),

@@ -55,6 +55,8 @@ def test_a_file_is_a_source(psdb_client, films, tmp_path):
     assert as_text.select("stars").to_list() == ["5", "4"]
     assert as_text.export(tmp_path / "copy.ndjson") == 2
 
+    assert as_text.to_arrow()["year"].to_pylist() == list(as_text.to_polars()["year"])
+
     both = ["title", "year"]
     assert films.pipeline().join(path, both, field=both).select("seen.stars").to_list() == [5]
     unseen = films.pipeline().join(as_text, "title", field="title", exists=False)

@@ -335,10 +335,10 @@ impl<'a> Reader<'a> {
         while let Some(word) = self.words.one_of(&["--format", "--for-spreadsheets", "strict"])? {
             match word {
                 "--format" => {
-                    const FORMATS: [&str; 4] = ["ndjson", "json", "csv", "tsv"];
+                    const FORMATS: [&str; 5] = ["ndjson", "json", "csv", "tsv", "parquet"];
                     let format = self.words.one_of(&FORMATS)?.and_then(FileFormat::named);
-                    let format =
-                        format.ok_or_else(|| self.words.mistake("ndjson, json, csv or tsv"))?;
+                    let format = format
+                        .ok_or_else(|| self.words.mistake("ndjson, json, csv, tsv or parquet"))?;
                     once(&mut options.format, format, "'--format'")?;
                 }
                 "strict" => spec.strict = true,

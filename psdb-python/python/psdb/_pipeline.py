@@ -214,6 +214,14 @@ class Pipeline(Generic[T]):
         """Runs the pipeline, and returns all results as a `pandas.DataFrame`."""
         return self.results().to_pandas()
 
+    def to_arrow(self) -> Any:
+        """Runs the pipeline, and returns all results as a `pyarrow.Table`."""
+        return self.results().to_arrow()
+
+    def to_polars(self) -> Any:
+        """Runs the pipeline, and returns all results as a `polars.DataFrame`."""
+        return self.results().to_polars()
+
     def insert_into(self, database: str) -> int:
         """Inserts the results into another database, in batches. Returns how many there were."""
         call = self._documents().pipeline(self._then(None, "into", database)._spec)
