@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use super::reader::Reader;
 use crate::env::{Env, Instant, timeout_at};
 use crate::query::Meter;
 use crate::query::pipeline::{
-    Grouping, Label, Lookup, Progress, Reducer, Report, Runner, Segment, WindowProgress,
+    End, Grouping, Label, Lookup, Progress, Reducer, Report, Runner, Segment, WindowProgress,
     WindowReader, Windowing,
 };
 use crate::query::spill::Records;
@@ -57,6 +59,9 @@ pub(super) struct Computing {
     source: Reader,
     /// `None` while it computes.
     runner: Option<Box<Runner>>,
+    /// Whether the next page of the input is made while the runner works on one.
+    reads_ahead: bool,
+    ahead: Option<Result<Option<Records>>>,
     _cancel: Cancel,
 }
 
@@ -163,8 +168,17 @@ impl Stage for Reducing {
 impl Computing {
     pub(super) fn new(input: Box<dyn Stage>, source: &Reader, segment: Segment) -> Computing {
         let cancel = Cancel::default();
+        // Only a segment that passes its rows on may need fewer than all.
+        let reads_ahead = segment.end.1 != End::Pass && !source.env.blocks_inline();
         let runner = Runner::new(segment, &source.env, cancel.meters()());
-        Computing { input, source: source.clone(), runner: Some(Box::new(runner)), _cancel: cancel }
+        Computing {
+            input,
+            source: source.clone(),
+            runner: Some(Box::new(runner)),
+            reads_ahead,
+            ahead: None,
+            _cancel: cancel,
+        }
     }
 }
 
@@ -173,13 +187,23 @@ impl Stage for Computing {
         Box::pin(async move {
             let env = &self.source.env;
             while let Some(mut runner) = self.runner.take() {
-                let (progress, runner) =
-                    compute(env, deadline, move || (runner.advance(), runner)).await?;
+                let work = compute(env, deadline, move || (runner.advance(), runner));
+                let read_ahead = async {
+                    if self.reads_ahead && self.ahead.is_none() {
+                        let page = self.input.next(deadline).await;
+                        self.reads_ahead = matches!(page, Ok(Some(_)));
+                        self.ahead = Some(page);
+                    }
+                };
+                let (progress, runner) = join(work, read_ahead).await.0?;
                 let runner = self.runner.insert(runner);
                 match progress? {
                     Progress::Output(page) => return Ok(Some(page)),
                     Progress::Finished => break,
-                    Progress::NeedsInput => runner.feed(self.input.next(deadline).await?),
+                    Progress::NeedsInput => runner.feed(match self.ahead.take() {
+                        Some(page) => page?,
+                        None => self.input.next(deadline).await?,
+                    }),
                     Progress::NeedsMatches(lookup) => look_up(&self.source, runner, lookup).await?,
                 }
             }

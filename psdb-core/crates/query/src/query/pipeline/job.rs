@@ -143,15 +143,6 @@ impl Job {
         self
     }
 
-    /// Keeps the `_id` of each row, which names it in messages if its origin is no document.
-    pub(super) fn keeping_ids(mut self) -> Job {
-        for needed in self.steps.iter_mut().filter_map(|step| step.needed.as_mut()) {
-            needed.retain(|field| *field.name != *"_id");
-            needed.push(FieldName::new("_id".into()));
-        }
-        self
-    }
-
     /// Runs the steps from the one at `first` on a row.
     #[inline]
     pub(super) fn push(

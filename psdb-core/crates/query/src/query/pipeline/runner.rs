@@ -67,7 +67,7 @@ pub struct Lookup {
 impl Runner {
     pub fn new(segment: Segment, env: &Env, meter: Meter) -> Runner {
         Runner {
-            job: Job::new(&segment, env).keeping_ids(),
+            job: Job::new(&segment, env),
             segment,
             meter,
             input: Records::default(),

@@ -471,7 +471,9 @@ impl Key {
 fn with_fields_of<'c>(calls: impl Iterator<Item = &'c Call>, fields: Fields) -> Fields {
     let mut fields = fields?;
     for call in calls {
-        for name in only_fields_of(call.program().code())? {
+        // A lambda that computes may well raise, and the message names its row by the id.
+        let id = call.program().field().is_none().then(|| "_id".to_owned());
+        for name in only_fields_of(call.program().code())?.into_iter().chain(id) {
             if !fields.contains(&name) {
                 fields.push(name);
             }

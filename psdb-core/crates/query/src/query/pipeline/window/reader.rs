@@ -12,8 +12,12 @@ use crate::env::Env;
 use crate::query::Meter;
 use crate::query::pipeline::row::{Row, with_fields};
 use crate::query::pipeline::segment::{Kind, Label};
-use crate::query::spill::{PAGE_BYTES, Records, Spool, SpoolReader};
+use crate::query::spill::{Records, Spool, SpoolReader};
 use crate::types::{Error, Result, Value};
+
+/// About the size of a page of results. The next step works on one while this makes the next, and
+/// they stay in the cache of the processor.
+const PAGE_BYTES: usize = 256 << 10;
 
 /// A window step that runs in the client.
 #[doc(hidden)]
@@ -21,6 +25,8 @@ pub struct WindowReader {
     label: Label,
     columns: Vec<Column>,
     names: Vec<String>,
+    /// Whether a column has a rank.
+    has_ranks: bool,
     env: Env,
     meter: Meter,
     input: Records,
@@ -34,6 +40,8 @@ pub struct WindowReader {
     /// What the sorts of aggregates have written to disk.
     sorted_bytes: u64,
     builder: Builder,
+    /// Keeps its memory from one page to the next.
+    out: Vec<u8>,
 }
 
 /// What a [`WindowReader`] has, or needs.
@@ -77,6 +85,10 @@ impl WindowReader {
         WindowReader {
             label,
             names: window.columns.iter().map(|column| column.measure.name.clone()).collect(),
+            has_ranks: window
+                .columns
+                .iter()
+                .any(|it| matches!(it.role, Role::Rank | Role::DenseRank)),
             columns: window.columns,
             env: env.clone(),
             meter,
@@ -87,6 +99,7 @@ impl WindowReader {
             walk: None,
             sorted_bytes: 0,
             builder: Builder::default(),
+            out: Vec::new(),
         }
     }
 
@@ -102,13 +115,16 @@ impl WindowReader {
 
     /// Works until it has a page of results, or needs input. This blocks.
     pub fn advance(&mut self) -> Result<WindowProgress> {
-        let mut out = Vec::new();
+        let mut out = std::mem::take(&mut self.out);
         self.fill(&mut out).map_err(|error| self.label.name(error))?;
-        Ok(match (out.is_empty(), self.has_ended) {
-            (false, _) => WindowProgress::Output(Records::new(out)),
+        let progress = match (out.is_empty(), self.has_ended) {
+            (false, _) => WindowProgress::Output(Records::new(out.clone())),
             (true, false) => WindowProgress::NeedsInput,
             (true, true) => WindowProgress::Finished,
-        })
+        };
+        out.clear();
+        self.out = out;
+        Ok(progress)
     }
 
     fn fill(&mut self, out: &mut Vec<u8>) -> Result<()> {
@@ -177,7 +193,7 @@ impl WindowReader {
         *position += 1;
         let record = rows.at(spool, at)?;
         let current = WindowRecord::of(record)?;
-        if at == 0 || current.order != order.as_slice() {
+        if self.has_ranks && (at == 0 || current.order != order.as_slice()) {
             current.order.clone_into(order);
             (*first_tie, *dense_rank) = (at, *dense_rank + 1);
         }

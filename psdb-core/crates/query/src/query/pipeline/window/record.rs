@@ -3,8 +3,8 @@
 //! ```text
 //! key        | keys of the partition | keys of the order | place |
 //! value      | end of the partition u32 | end of the order u32 | arguments | body of the row |
-//! argument   a record with the value for one column, and its key if that is compared. An empty
-//!            value stands for null
+//! argument   a record with the value for one column, and its key if that is compared
+//! its value  nothing for null | 0, i64 | 1, f64 | 2, any value as in a message
 //! ```
 
 use super::Windowing;
@@ -19,6 +19,10 @@ use crate::query::pipeline::segment::{End, Kind, Measure};
 use crate::query::program::Computed;
 use crate::query::spill::{Record, Records, Sorter, append};
 use crate::types::{Result, Value};
+
+const INT: u8 = 0;
+const FLOAT: u8 = 1;
+const OTHER: u8 = 2;
 
 /// Makes the records of a window.
 #[derive(Default)]
@@ -46,11 +50,8 @@ pub(super) struct WindowRecord<'r> {
 impl Recorder {
     pub(in crate::query::pipeline) fn new(end: &End) -> Recorder {
         let End::Window(window) = end else { return Recorder::default() };
-        let kept = window.kept.as_ref().map(|names| {
-            // Messages about a skipped row name it by its id.
-            let names = names.iter().map(String::as_str).filter(|name| *name != "_id");
-            names.chain(["_id"]).map(|name| FieldName::new(name.into())).collect()
-        });
+        let field = |name: &String| FieldName::new(name.as_str().into());
+        let kept = window.kept.as_ref().map(|names| names.iter().map(field).collect());
         Recorder { kept, ..Recorder::default() }
     }
 
@@ -143,10 +144,28 @@ pub(in crate::query::pipeline) fn check(window: &Windowing, mut records: Records
 /// The value in the value of an argument.
 #[inline]
 pub(super) fn decode(bytes: &[u8]) -> Result<Value> {
-    if bytes.is_empty() {
-        return Ok(Value::Null);
+    let Some((tag, rest)) = bytes.split_first() else { return Ok(Value::Null) };
+    match (*tag, rest.first_chunk()) {
+        (INT, Some(number)) => Ok(Value::Int(i64::from_le_bytes(*number).into())),
+        (FLOAT, Some(number)) => Ok(Value::Float(f64::from_le_bytes(*number))),
+        _ => frame::read_bare(rest).map(|(value, _)| value).ok_or_else(damaged),
     }
-    frame::read_bare(bytes).map(|(value, _)| value).ok_or_else(damaged)
+}
+
+#[inline]
+fn encode(value: &Value, out: &mut Vec<u8>) {
+    let (tag, bytes) = match value {
+        Value::Int(number) if let Ok(number) = i64::try_from(*number) => {
+            (INT, number.to_le_bytes())
+        }
+        Value::Float(number) => (FLOAT, number.to_le_bytes()),
+        _ => {
+            out.push(OTHER);
+            return frame::append_bare(value, out);
+        }
+    };
+    out.push(tag);
+    out.extend_from_slice(&bytes);
 }
 
 /// Writes what a column needs of a row. The value stays empty unless this succeeds.
@@ -161,7 +180,10 @@ fn write_argument(
         return Ok(());
     }
     let computed = match &measure.value {
-        Some(call) => call.present(row.value, meter)?,
+        Some(call) => match call.program().part_of(row.value) {
+            Some(field) => Some(Computed::Part(field)).filter(|it| !it.is_null()),
+            None => call.present(row.value, meter)?,
+        },
         None => Some(Computed::Part(row.value)),
     };
     let Some(computed) = computed else { return Ok(()) };
@@ -178,11 +200,11 @@ fn write_argument(
         }
         Kind::CountDistinct => {
             computed.write_identity(key);
-            Value::Bool(true)
+            Value::Int(1)
         }
-        Kind::Count | Kind::CountValues => Value::Bool(true),
+        Kind::Count | Kind::CountValues => Value::Int(1),
         Kind::Collect | Kind::Top(_) => computed.into_value(),
     };
-    frame::append_bare(&value, out);
+    encode(&value, out);
     Ok(())
 }
