@@ -64,3 +64,14 @@ pub(crate) fn invert(key: &mut [u8]) {
         *byte = !*byte;
     }
 }
+
+/// The first bytes of a key as a number; missing ones count as zero. If two heads differ, their
+/// keys have the same order.
+#[inline]
+pub(super) fn head(key: &[u8]) -> u128 {
+    if let Some(head) = key.first_chunk() {
+        return u128::from_be_bytes(*head);
+    }
+    let (first, rest) = key.split_at(key.len().min(8));
+    u128::from(key::head(first)) << 64 | u128::from(key::head(rest))
+}

@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::key::head;
+use super::key::head;
 
 const HEADER_BYTES: usize = 8;
 
@@ -115,7 +115,7 @@ pub struct Merger {
 struct Input {
     number: usize,
     /// The first bytes of its next key, which mostly decide the order.
-    head: u64,
+    head: u128,
     records: Records,
 }
 
@@ -136,6 +136,14 @@ impl Merger {
     /// Moves the smallest records to `out`, until that has `max_bytes`. Stops earlier if an input
     /// needs its next page, and returns the number of that input.
     pub fn drain(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> Option<usize> {
+        if let [only] = &self.inputs[..]
+            && let rest = &only.records.bytes[only.records.at..]
+            && out.len() + rest.len() <= max_bytes
+        {
+            out.extend_from_slice(rest);
+            return self.inputs.pop().map(|input| input.number);
+        }
+
         while out.len() < max_bytes {
             let (smallest, others) = self.inputs.split_last_mut()?;
             out.extend_from_slice(smallest.records.take()?.bytes);
@@ -156,7 +164,7 @@ impl Merger {
 
 impl Input {
     #[inline]
-    fn comes_after(&self, head: u64, key: &[u8]) -> bool {
+    fn comes_after(&self, head: u128, key: &[u8]) -> bool {
         if self.head == head {
             return self.records.peek().is_some_and(|record| record.key >= key);
         }

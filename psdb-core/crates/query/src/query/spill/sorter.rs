@@ -54,10 +54,7 @@ impl Sorter {
 
     /// Adds a record whose value consists of these parts.
     pub(crate) fn push(&mut self, key: &[u8], value: &[&[u8]]) -> Result<()> {
-        let mut head = [0; 16];
-        let len = key.len().min(head.len());
-        head[..len].copy_from_slice(&key[..len]);
-        let head = u128::from_be_bytes(head);
+        let head = super::key::head(key);
         self.entries
             .push(Entry { head: [(head >> 64) as u64, head as u64], at: self.buffer.len() });
         append(&mut self.buffer, key, value);
