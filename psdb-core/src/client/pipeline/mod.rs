@@ -4,7 +4,7 @@
 //!   documents. `explain`: shows that.
 //! - `reader`: a database or a file. `sources`: the stages for values, files and unions.
 //! - `shards`: merges what the shards return. `rerun`: asks them again after damage.
-//! - `stages`: the steps that run in the client.
+//! - `stages`: the steps that run in the client. `read_ahead`: lets them run at the same time.
 //! - `cursor`: the results. `insert`: writes them to a database.
 //!
 //! **See also:** `query::pipeline`, which has the steps themselves.
@@ -15,6 +15,7 @@ mod insert;
 mod joins;
 mod notes;
 mod prepare;
+mod read_ahead;
 mod reader;
 mod rerun;
 mod shards;

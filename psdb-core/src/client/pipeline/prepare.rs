@@ -230,9 +230,7 @@ impl Reader {
             End::Pass | End::Shuffle(_) => return records,
             End::Sort(_) => records,
             End::Group(grouping) => Box::new(Reducing::new(records, label.clone(), grouping)),
-            End::Window(window) => {
-                Box::new(Windowed::new(records, label.clone(), *window, &self.env))
-            }
+            End::Window(window) => Box::new(Windowed::new(records, self, label.clone(), *window)),
         };
         Slice::counting(rows, &label)
     }

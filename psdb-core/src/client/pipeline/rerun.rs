@@ -57,10 +57,8 @@ impl Stage for Rerunning {
             }
 
             let page = page?;
-            let mut records = page.clone().unwrap_or_default();
-            while let Some(record) = records.take() {
-                self.returned.add(record.bytes);
-            }
+            let (records, count) = page.clone().unwrap_or_default().take_first(u64::MAX);
+            self.returned.add_all(&records.rest(), count);
             Ok(page)
         })
     }

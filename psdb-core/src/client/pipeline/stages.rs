@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join;
-
+use super::read_ahead::read_ahead;
 use super::reader::Reader;
 use crate::env::{Env, Instant, timeout_at};
 use crate::query::Meter;
@@ -59,9 +58,6 @@ pub(super) struct Computing {
     source: Reader,
     /// `None` while it computes.
     runner: Option<Box<Runner>>,
-    /// Whether the next page of the input is made while the runner works on one.
-    reads_ahead: bool,
-    ahead: Option<Result<Option<Records>>>,
     _cancel: Cancel,
 }
 
@@ -83,8 +79,12 @@ pub(super) async fn compute<T: Send + 'static>(
     Env::cooperate().await;
     let is_late = env.instant() >= deadline;
     let done = if is_late { None } else { timeout_at(deadline, env.blocking(work)).await.ok() };
-    let (what, outcome) = ("the steps of the pipeline", Outcome::NotApplied);
-    done.ok_or_else(|| Error::DeadlineExceeded { what: what.to_owned(), after, outcome })
+    done.ok_or_else(|| too_late(after))
+}
+
+pub(super) fn too_late(after: Duration) -> Error {
+    let what = "the steps of the pipeline".to_owned();
+    Error::DeadlineExceeded { what, after, outcome: Outcome::NotApplied }
 }
 
 impl Cancel {
@@ -169,16 +169,9 @@ impl Computing {
     pub(super) fn new(input: Box<dyn Stage>, source: &Reader, segment: Segment) -> Computing {
         let cancel = Cancel::default();
         // Only a segment that passes its rows on may need fewer than all.
-        let reads_ahead = segment.end.1 != End::Pass && !source.env.blocks_inline();
+        let input = if segment.end.1 == End::Pass { input } else { read_ahead(input, source) };
         let runner = Runner::new(segment, &source.env, cancel.meters()());
-        Computing {
-            input,
-            source: source.clone(),
-            runner: Some(Box::new(runner)),
-            reads_ahead,
-            ahead: None,
-            _cancel: cancel,
-        }
+        Computing { input, source: source.clone(), runner: Some(Box::new(runner)), _cancel: cancel }
     }
 }
 
@@ -187,23 +180,13 @@ impl Stage for Computing {
         Box::pin(async move {
             let env = &self.source.env;
             while let Some(mut runner) = self.runner.take() {
-                let work = compute(env, deadline, move || (runner.advance(), runner));
-                let read_ahead = async {
-                    if self.reads_ahead && self.ahead.is_none() {
-                        let page = self.input.next(deadline).await;
-                        self.reads_ahead = matches!(page, Ok(Some(_)));
-                        self.ahead = Some(page);
-                    }
-                };
-                let (progress, runner) = join(work, read_ahead).await.0?;
+                let (progress, runner) =
+                    compute(env, deadline, move || (runner.advance(), runner)).await?;
                 let runner = self.runner.insert(runner);
                 match progress? {
                     Progress::Output(page) => return Ok(Some(page)),
                     Progress::Finished => break,
-                    Progress::NeedsInput => runner.feed(match self.ahead.take() {
-                        Some(page) => page?,
-                        None => self.input.next(deadline).await?,
-                    }),
+                    Progress::NeedsInput => runner.feed(self.input.next(deadline).await?),
                     Progress::NeedsMatches(lookup) => look_up(&self.source, runner, lookup).await?,
                 }
             }
@@ -221,13 +204,13 @@ impl Stage for Computing {
 impl Windowed {
     pub(super) fn new(
         input: Box<dyn Stage>,
+        source: &Reader,
         label: Label,
         window: Windowing,
-        env: &Env,
     ) -> Windowed {
-        let cancel = Cancel::default();
-        let reader = WindowReader::new(label, window, env, cancel.meters()());
-        Windowed { input, env: env.clone(), reader: Some(Box::new(reader)), _cancel: cancel }
+        let (cancel, env) = (Cancel::default(), source.env.clone());
+        let reader = Box::new(WindowReader::new(label, window, &env, cancel.meters()()));
+        Windowed { input: read_ahead(input, source), env, reader: Some(reader), _cancel: cancel }
     }
 }
 

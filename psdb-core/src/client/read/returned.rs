@@ -19,9 +19,16 @@ pub(in crate::client) struct Returned {
 
 impl Returned {
     pub(in crate::client) fn add(&mut self, result: &[u8]) {
-        self.count += 1;
-        self.checksum.update(result);
-        self.reruns = 0;
+        self.add_all(result, 1);
+    }
+
+    /// As [`Returned::add`] for `count` results that follow each other.
+    pub(in crate::client) fn add_all(&mut self, results: &[u8], count: u64) {
+        self.count += count;
+        self.checksum.update(results);
+        if count > 0 {
+            self.reruns = 0;
+        }
     }
 
     /// Counts another run. Returns false if too many have brought no result.
