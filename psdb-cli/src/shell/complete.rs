@@ -507,7 +507,7 @@ mod tests {
             ("from films sort year,t", &["title"]),
             ("from films sort made.c", &["made.country"]),
             ("from films group m", &["min", "max", "median", "made"]),
-            ("from films group 'lambda d: 1' a", &["as", "avg"]),
+            ("from films group 'lambda d: 1' a", &["as", "avg", "anti"]),
             ("from films left join users ", &["on"]),
             ("from films into u", &["users"]),
             ("from films where l", &["'lambda d: "]),

@@ -127,6 +127,30 @@ test("each kind of step runs from an address, and only a click writes", () =>
     assert.equal((await target.read("x")).n, 2);
   }));
 
+test("a window is built in the form, beside a union and a test for matches", () =>
+  withPage(async ({ page, open, field, sees, press, enter }) => {
+    const { name } = await createDatabase(server);
+    const steps = [
+      { kind: "exists", database: name, value: "d.title", none: true },
+      { kind: "union", database: name },
+      { kind: "select", value: '{"year": d.year}' },
+    ];
+    await open(server, `db/${name}/pipeline?${address({ steps: JSON.stringify(steps) })}`);
+    await sees("64 results");
+
+    await press("Add Window");
+    await press("Remove the partition key");
+    await field("By").first().fill("d.year");
+    await enter("As", "position");
+    await page.reload();
+    await page.locator("tbody tr:last-child", { hasText: "201964" }).waitFor();
+
+    await field("Function").selectOption("count");
+    await field("Over").selectOption("moving");
+    await enter("Before", "6");
+    await page.locator("tbody tr:last-child", { hasText: "20197" }).waitFor();
+  }));
+
 test("a curl command has no secret, and passes any text on as text", () =>
   withPage(async (user) => {
     const text = "it's $(echo a) `echo b` !! \\ \" \n\u001b\u202e é";

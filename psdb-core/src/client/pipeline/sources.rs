@@ -32,7 +32,7 @@ pub(super) struct Reading {
 pub(super) struct Appending {
     input: Box<dyn Stage>,
     has_input: bool,
-    /// The other pipeline. It starts late, since a cursor on a shard expires if nothing reads it.
+    /// The other pipeline. It starts late, so it holds no memory before, and a limit may spare it.
     other: Option<(Reader, Plan)>,
     results: Option<Results>,
 }
