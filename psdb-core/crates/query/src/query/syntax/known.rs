@@ -143,7 +143,7 @@ impl Known {
         }
     }
 
-    pub(super) fn has_time(&self) -> bool {
+    pub(crate) fn has_time(&self) -> bool {
         self.has(|it| matches!(it, Known::Text(_) | Known::Time(_) | Known::Mixed))
     }
 
@@ -257,7 +257,7 @@ impl Known {
         }
     }
 
-    pub(super) fn field(&self, name: &str) -> Known {
+    pub(crate) fn field(&self, name: &str) -> Known {
         match self {
             Known::Fields { fields, .. } => {
                 fields.iter().find(|it| it.0 == name).map_or(Known::Data, |it| it.1.clone())

@@ -116,6 +116,7 @@ fn what_has_no_defined_answer_ends_the_query() {
         ("datetime.strptime('1', '%U')", "%U of strptime"),
         ("datetime.strptime('٣', '%d')", "digits beyond ASCII"),
         ("timezone(timedelta(), 'Paris')", "names of time zones"),
+        ("relativedelta(day=31)", "'day' of relativedelta is not supported"),
         ("datetime.min.replace(fold=1)", "'fold' is not supported"),
         ("timezone.utc", "is not JSON"),
         ("{1}", "put list() or sorted() around it"),

@@ -38,11 +38,10 @@ enum TzInfo {
 impl TzInfo {
     /// The time in this zone at a time in UTC, which has no offset.
     fn at_instant(self, utc: &DateTime) -> Eval<DateTime> {
-        let (east, zone) = match self {
-            TzInfo::Fixed(east) => (east, None),
-            TzInfo::Named(zone) => (zone.offset_at(utc.moment()), Some(zone.0)),
-        };
-        Ok(DateTime { offset: Some(east), zone, ..plus(utc, east.into())? })
+        match self {
+            TzInfo::Fixed(east) => Ok(DateTime { offset: Some(east), ..plus(utc, east.into())? }),
+            TzInfo::Named(zone) => zone.at_instant(utc),
+        }
     }
 }
 

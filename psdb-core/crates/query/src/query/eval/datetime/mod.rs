@@ -51,7 +51,7 @@ fn distance(a: &DateTime, b: &DateTime) -> Eval<i128> {
     if a.has_offset() != b.has_offset() {
         return Err(type_error("can't subtract offset-naive and offset-aware datetimes"));
     }
-    let offsets = a.offset.zip(b.offset).filter(|_| a.zone.is_some() && a.zone == b.zone);
+    let offsets = a.offset.zip(b.offset).filter(|_| a.zone.is_some() && Zone::of(a) == Zone::of(b));
     Ok((a.moment() - b.moment() + offsets.map_or(0, |(a, b)| a - b)).into())
 }
 

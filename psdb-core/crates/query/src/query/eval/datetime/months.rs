@@ -8,11 +8,30 @@ use std::fmt::Write as _;
 use super::time::Time;
 use super::{DAY, DateTime, SECOND, calendar, plus};
 use crate::query::eval::arguments::{Given, index_of};
-use crate::query::eval::exception::{Eval, raised, type_error, value_error};
+use crate::query::eval::exception::{Eval, raised, refused, type_error, value_error};
 use crate::query::eval::object::Object;
 
 /// Far more years and days than lie between any two dates.
 const MAX_COUNT: i128 = 999_999_999;
+
+/// The other parameters that dateutil has.
+const UNSUPPORTED: [&str; 15] = [
+    "hours",
+    "minutes",
+    "seconds",
+    "microseconds",
+    "leapdays",
+    "year",
+    "month",
+    "day",
+    "weekday",
+    "yearday",
+    "nlyearday",
+    "hour",
+    "minute",
+    "second",
+    "microsecond",
+];
 
 /// A `relativedelta`. The years and months are added first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +45,10 @@ pub(crate) struct Relative {
 impl Relative {
     /// `relativedelta(years=, months=, weeks=, days=)`, or `relativedelta(later, earlier)`.
     pub(super) fn of(given: Given<'_>) -> Eval<Relative> {
+        if let Some((name, _)) = given.by_name.iter().find(|(name, _)| UNSUPPORTED.contains(name)) {
+            let advice = "use replace() or a timedelta for that";
+            return Err(refused(format!("'{name}' of relativedelta is not supported; {advice}")));
+        }
         let names = ["dt1", "dt2", "years", "months", "days", "weeks"];
         let [later, earlier, counts @ ..] = given.named("relativedelta", names, 0)?;
         if later.is_some() || earlier.is_some() {

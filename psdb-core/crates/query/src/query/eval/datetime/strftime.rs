@@ -87,7 +87,7 @@ fn append(time: &DateTime, format: &str, out: &mut String, meter: &Meter) -> Eva
             'z' | 'Z' => {
                 out.extend(time.offset.map(|east| match Zone::of(time) {
                     _ if code == 'z' => offset_text(east, ""),
-                    Some(zone) => zone.abbreviation_at(time.moment()).to_owned(),
+                    Some(zone) => zone.abbreviation_of(time).to_owned(),
                     None => Time::Zone(east).text(),
                 }));
                 continue;

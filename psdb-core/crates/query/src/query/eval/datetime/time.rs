@@ -9,7 +9,7 @@ use num_integer::Integer as _;
 use num_traits::{Float, Signed, ToPrimitive};
 
 use super::months::Relative;
-use super::zones::Zone;
+use super::zones::{Zone, is_folded};
 use super::{DAY, DateTime, HOUR, SECOND, calendar, delta, distance, offset_text, plus, zone_of};
 use crate::query::eval::arguments::index_of;
 use crate::query::eval::exception::{Eval, EvalError, raised, type_error, value_error};
@@ -150,6 +150,8 @@ impl Time {
             (Time::DateTime(time), "tzinfo") => {
                 return Some(zone_of(time).map_or(Object::None, Object::from));
             }
+            (Time::DateTime(time), "fold") if time.zone.is_some() => is_folded(time).into(),
+            (Time::Relative(it), "weeks") => it.microseconds / (7 * day),
             (Time::NamedZone(zone), "key") => return Some(Object::str(zone.name().to_owned())),
             (Time::Relative(it), _) => it.parts().into_iter().find(|part| part.0 == name)?.1,
             (Time::DateTime(time), _) | (Time::Date(time), "year" | "month" | "day") => {

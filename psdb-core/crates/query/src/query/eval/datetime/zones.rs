@@ -7,7 +7,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use tz::{LocalTimeType, TimeZone};
 
-use super::{DAY, DateTime, SECOND, calendar};
+use super::{DAY, DateTime, SECOND, calendar, plus};
 use crate::query::eval::exception::{Eval, raised};
 use crate::sorted::Sort as _;
 
@@ -17,6 +17,9 @@ static ZONES: LazyLock<Vec<(&str, OnceLock<TimeZone>)>> = LazyLock::new(|| {
     names.sort_small();
     names.into_iter().map(|name| (name, OnceLock::new())).collect()
 });
+
+/// Python's `fold`, as a bit beside the number of the zone in a time.
+const FOLD: u16 = 1 << 15;
 
 /// A named zone, by its position among all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +36,7 @@ impl Zone {
     }
 
     pub(super) fn of(time: &DateTime) -> Option<Zone> {
-        time.zone.map(Zone)
+        time.zone.map(|zone| Zone(zone & !FOLD))
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -41,13 +44,25 @@ impl Zone {
     }
 
     /// Its offset at a [`DateTime::moment`], in microseconds east of UTC.
-    pub(super) fn offset_at(self, moment: i64) -> i64 {
+    fn offset_at(self, moment: i64) -> i64 {
         i64::from(self.rule_at(moment).ut_offset()) * SECOND
     }
 
     /// Such as `CEST`.
-    pub(super) fn abbreviation_at(self, moment: i64) -> &'static str {
-        self.rule_at(moment).time_zone_designation()
+    pub(super) fn abbreviation_of(self, time: &DateTime) -> &'static str {
+        // A time that the clocks leave out has the offset of another instant.
+        let rules = [0, -DAY, DAY].map(|later| self.rule_at(time.moment() + later));
+        let fits =
+            |rule: &&LocalTimeType| Some(i64::from(rule.ut_offset()) * SECOND) == time.offset;
+        rules.into_iter().find(fits).unwrap_or(rules[0]).time_zone_designation()
+    }
+
+    /// The time in this zone at a time in UTC, which has no offset.
+    pub(super) fn at_instant(self, utc: &DateTime) -> Eval<DateTime> {
+        let east = self.offset_at(utc.moment());
+        let clock = plus(utc, east.into())?;
+        let fold = self.at_clock(&clock, false).offset != Some(east);
+        Ok(self.with_offset(&clock, east, fold))
     }
 
     /// The time that the clocks of this zone show as `time`. If they repeat or leave out that hour,
@@ -59,7 +74,15 @@ impl Zone {
         let fits = |offset| self.offset_at(clock - offset) == offset;
         let offset =
             if before != after && !fits(preferred) && fits(other) { other } else { preferred };
-        DateTime { offset: Some(offset), zone: Some(self.0), ..*time }
+        self.with_offset(time, offset, fold)
+    }
+
+    fn with_offset(self, time: &DateTime, east: i64, fold: bool) -> DateTime {
+        DateTime {
+            offset: Some(east),
+            zone: Some(if fold { self.0 | FOLD } else { self.0 }),
+            ..*time
+        }
     }
 
     fn rule_at(self, moment: i64) -> &'static LocalTimeType {
@@ -73,9 +96,9 @@ impl Zone {
     }
 }
 
-/// Whether a time has the second of two offsets that its zone has for the same clock time.
+/// Whether a time is the second of two that its zone may have for the same clock time.
 pub(super) fn is_folded(time: &DateTime) -> bool {
-    Zone::of(time).is_some_and(|zone| zone.at_clock(time, false).offset != time.offset)
+    time.zone.is_some_and(|zone| zone & FOLD != 0)
 }
 
 #[cfg(test)]
