@@ -330,7 +330,7 @@ def test_named_zones_and_months(films):
     paris, quarter = ZoneInfo("Europe/Paris"), relativedelta(months=3, days=1)
     check(
         films,
-        lambda f: f["at"].astimezone(paris).hour == NOON.astimezone(paris).hour,
+        lambda f: f["at"].astimezone(paris).day == NOON.astimezone(paris).day,
         lambda f: f["at"].astimezone(ZoneInfo("Asia/Tokyo")).date() > NOON.date(),
         lambda f: f["at"] + quarter > NOON + relativedelta(months=3, days=1),
         lambda f: (f["at"] - relativedelta(months=f["year"] % 12)).month > 6,

@@ -17,7 +17,6 @@ from collections.abc import Iterable, Iterator, Mapping, Set, ValuesView
 from datetime import UTC, datetime, time, timedelta, timezone
 from enum import Enum
 from typing import Any, NamedTuple
-from zoneinfo import ZoneInfo
 
 from .._models import is_model, parts_of
 from .._values import Real, is_a, plain
@@ -106,6 +105,8 @@ MOMENT = Shape(Moment, is_stored=False)
 DURATION = Shape(timedelta)
 #: A `relativedelta`.
 MONTHS = Shape(timedelta, detail="months")
+#: A `ZoneInfo`.
+NAMED_ZONE = Shape(timezone, detail="named")
 # The truth of an outside value.
 TRUE = Shape(bool, detail="true")
 FALSE = Shape(bool, detail="false")
@@ -125,7 +126,7 @@ _NAMES: dict[int, str] = {
     },
     **{
         id(it): it.__name__
-        for it in (math, re, datetime_module, Real.TIME, Real.DATE, timedelta, timezone, ZoneInfo)
+        for it in (math, re, datetime_module, Real.TIME, Real.DATE, timedelta, timezone)
     },
     id(frozenset): "set",
     id(types.NoneType): "type(None)",
@@ -148,6 +149,8 @@ def name_in_psdb(value: Any) -> str | None:
         return name
     if is_relativedelta(value) and value.__name__ == "relativedelta":
         return "relativedelta"
+    if is_a(value, "zoneinfo", "ZoneInfo") and value.__name__ == "ZoneInfo":
+        return "ZoneInfo"
     if isinstance(value, type) and issubclass(value, Real.DATE) and type(value) is not type:
         # A stand-in of freezegun takes the values of the real class as its own.
         real = Real.TIME if issubclass(value, Real.TIME) else Real.DATE
@@ -229,7 +232,9 @@ def of_value(value: Any) -> Shape:
 
     if is_relativedelta(cls):
         return MONTHS
-    for base in (timedelta, timezone, ZoneInfo, range, re.Pattern):
+    if is_a(cls, "zoneinfo", "ZoneInfo"):
+        return NAMED_ZONE
+    for base in (timedelta, timezone, range, re.Pattern):
         if isinstance(value, base):
             return Shape(base)
     if is_a(cls, "numpy", "number") or is_a(cls, "numpy", "bool_"):
@@ -390,7 +395,7 @@ def _of_class(cls: type) -> Shape | None:
 def _of_item(value: object) -> Shape:
     """Inside a collection, everything is in its stored form."""
     shape = of_value(value)
-    is_live = shape.kind in (Named, timedelta, timezone, ZoneInfo, range, re.Pattern)
+    is_live = shape.kind in (Named, timedelta, timezone, range, re.Pattern)
     return UNKNOWN if is_live else shape
 
 

@@ -16,7 +16,6 @@ from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Se
 from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
-from zoneinfo import ZoneInfo
 
 from .._errors import InvalidQuery
 from .._models import is_model, is_typed_dict
@@ -237,7 +236,7 @@ class Writer(FieldReader):
         if shape == shapes.MONTHS:
             months, days = encoded(_months), encoded(_days)
             return Term(f"relativedelta(months={months}, days={days})", DURATION)
-        if shape.kind is ZoneInfo:
+        if shape == shapes.NAMED_ZONE:
             return Term(f"ZoneInfo({encoded(_zone_name)})", COMPUTED)
         if shape.kind is timedelta:
             return Term(f"timedelta(microseconds={encoded(_microseconds)})", shape)
@@ -851,10 +850,10 @@ def _days(distance: Any) -> int:
     return int(distance.days)
 
 
-def _zone_name(zone: ZoneInfo) -> str:
+def _zone_name(zone: Any) -> str:
     if zone.key is None:
         raise InvalidQuery("PSDB knows a time zone by its name, and this one has none")
-    return zone.key
+    return str(zone.key)
 
 
 def _offset(zone: timezone) -> int:
