@@ -208,6 +208,9 @@ impl<'a> Words<'a> {
             PipelineToken::Bare(word) if word.starts_with('-') => {
                 "options stand before the command".into()
             }
+            PipelineToken::Bare(word) if !self.follows_field && word.contains('.') => {
+                "a pattern such as '*.csv', and the name of a file with a space, need quotes".into()
+            }
             PipelineToken::Bare(word) => match closest(word, keywords) {
                 Some(meant) => format!("did you mean '{meant}'?"),
                 None if self.follows_field && !is_lambda(word) => {

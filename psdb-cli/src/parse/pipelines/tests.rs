@@ -145,6 +145,7 @@ fn a_mistake_names_its_word_and_what_was_expected() {
     for (line, parts) in [
         ("from", &["ends after 'from'; expected a database's name"][..]),
         ("from db grup a", &["'grup' after 'db'; expected one of where, ", "mean 'group'?"]),
+        ("from a.csv b.csv", &["a pattern such as '*.csv'"]),
         ("from db where", &["ends after 'where'; expected a field or a lambda"]),
         ("from db where a > 1", &["'>' after 'a'", "a condition is a lambda"]),
         ("from db where 'd[\"a\"] > 1'", &["neither a field nor a lambda"]),
