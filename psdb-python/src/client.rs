@@ -55,6 +55,12 @@ impl Client {
         Client { reading: Reading::AtOneMoment, ..self.clone() }
     }
 
+    /// Whether a request of `other` means the same with this client.
+    fn includes(&self, other: &Client) -> bool {
+        let is_own = |scope| self.scope.as_ref().is_some_and(|own| Arc::ptr_eq(own, scope));
+        Arc::ptr_eq(&self.connection, &other.connection) && other.scope.as_ref().is_none_or(is_own)
+    }
+
     /// This client inside the transaction or the snapshot of another.
     fn within(&self, py: Python<'_>, other: &Client) -> PyResult<Client> {
         if !Arc::ptr_eq(&self.connection, &other.connection) {

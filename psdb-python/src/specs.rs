@@ -104,8 +104,7 @@ impl<'py> FromPyObject<'_, 'py> for Steps {
 impl Steps {
     /// The pipeline, and documents that have its files.
     pub(crate) fn on(self, documents: Documents) -> (Documents, PipelineSpec) {
-        let add = |all: Documents, (name, file): (String, _)| all.with_file(&name, file);
-        (self.1.into_iter().fold(documents, add), self.0)
+        (documents.with_files(self.1), self.0)
     }
 }
 

@@ -47,6 +47,20 @@ def test_pipelines_within_steps(psdb_client, films):
         films.pipeline(parameters={"year": 1}).union(old)
 
 
+def test_a_pipeline_of_another_client_is_refused(psdb_client, films):
+    other = psdb.memory()
+    with pytest.raises(psdb.InvalidQuery, match="another client"):
+        films.pipeline().union(other.create("films").pipeline())
+    assert films.pipeline().limit(0).union(other.from_values([1])).to_list() == [1]
+
+    with psdb_client.transaction() as tx:
+        tx["films"].delete("ran")
+        inside = tx["films"].pipeline()
+        assert len(inside.union(inside).union(films.pipeline()).to_list()) == 6
+        with pytest.raises(psdb.InvalidQuery, match="transaction"):
+            films.pipeline().let(rest=inside)
+
+
 def test_a_file_is_a_source(psdb_client, films, tmp_path):
     path = tmp_path / "seen.csv"
     path.write_text("title,year,stars\nRan,1985,5\nAlien,2003,4\n")

@@ -76,8 +76,8 @@ pub struct Documents {
     database: Database,
     reading: Reading,
     key: Option<IdempotencyKey>,
-    /// The names that stand for files in pipelines.
-    files: Vec<(String, Arc<dyn DocumentFile>)>,
+    /// The names that stand for files in pipelines. `None` unless a local program runs them.
+    files: Option<Vec<(String, Arc<dyn DocumentFile>)>>,
 }
 
 impl Documents {
@@ -86,7 +86,7 @@ impl Documents {
     pub fn new(client: &Client, database: &str) -> Documents {
         let database = client.database(database);
         let (client, reading) = (client.clone(), Reading::Latest);
-        Documents { client, database, reading, key: None, files: Vec::new() }
+        Documents { client, database, reading, key: None, files: None }
     }
 
     /// The same documents, whose reads see another state.
@@ -103,11 +103,12 @@ impl Documents {
         Documents { key: Some(key), ..Documents::new(&client, self.database.name()) }
     }
 
-    /// The same documents, in whose pipelines `name` stands for a file.
+    /// The same documents for the shell or Python, in whose pipelines these names stand for files.
+    /// A pipeline of files or given values then spills to disk, also if the database is in memory.
     #[doc(hidden)]
-    pub fn with_file(mut self, name: &str, file: impl DocumentFile + 'static) -> Documents {
-        self.files.push((name.to_owned(), Arc::new(file)));
-        self
+    pub fn with_files<F: DocumentFile + 'static>(self, files: Vec<(String, F)>) -> Documents {
+        let shared = |(name, file)| (name, Arc::new(file) as Arc<dyn DocumentFile>);
+        Documents { files: Some(files.into_iter().map(shared).collect()), ..self }
     }
 
     /// The database that has them.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use psdb_core::client::{
     Count, Cursor, Pipeline, PipelineCursor, ResultPage, Search, SelectedCursor, Stale,
 };
+use psdb_core::env::Env;
 use psdb_core::protocol::SkippedDocuments;
 use psdb_core::query::pipeline::PipelineSpec;
 use psdb_core::query::{Lambda, Parameters, PlanTree, QuerySpec};
@@ -111,8 +112,11 @@ impl Documents {
 
     pub(super) fn steps(&self, spec: PipelineSpec) -> Pipeline {
         let all = self.stale().map_or_else(|| self.database.pipeline(), |stale| stale.pipeline());
+        let Some(files) = &self.files else { return all.described_by(spec) };
+        let is_local = !files.is_empty() || !spec.reads_database();
+        let all = if is_local { all.with_local_env(Env::real()) } else { all };
         let add = |all: Pipeline, (name, file): &(String, _)| all.with_file(name, Arc::clone(file));
-        self.files.iter().fold(all, add).described_by(spec)
+        files.iter().fold(all, add).described_by(spec)
     }
 
     fn search(&self, spec: QuerySpec) -> Search {

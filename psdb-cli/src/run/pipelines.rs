@@ -31,9 +31,10 @@ impl Runner {
     /// Lets the pipelines of `documents` read these files.
     async fn with_files(
         &mut self,
-        mut documents: Documents,
+        documents: Documents,
         files: Vec<SourceFile>,
     ) -> Result<Documents, Failure> {
+        let mut opened = Vec::new();
         for SourceFile { name, options } in files {
             let paths = match name.as_str() {
                 // This is a valid name, and earlier releases have read such a database.
@@ -46,9 +47,9 @@ impl Runner {
                 "-" => None,
                 pattern => Some(existing(pattern)?),
             };
-            documents = documents.with_file(&name, PipelineFile::new(&name, paths, options));
+            opened.push((name.clone(), PipelineFile::new(&name, paths, options)));
         }
-        Ok(documents)
+        Ok(documents.with_files(opened))
     }
 }
 

@@ -33,6 +33,15 @@ impl Scope {
         matches!(self, Scope::Plain | Scope::OneMoment)
     }
 
+    /// Whether a request of `other` means the same in this scope.
+    pub(crate) fn includes(&self, other: &Scope) -> bool {
+        match (self, other) {
+            (Scope::Snapshot(own), Scope::Snapshot(other)) => own.is_same(other),
+            (Scope::Transaction(own), Scope::Transaction(other)) => own.is_same(other),
+            _ => other.stands_alone(),
+        }
+    }
+
     /// Refuses `what` inside a transaction or a snapshot.
     pub(crate) fn check_alone(&self, what: &str) -> Result<()> {
         let scope = match self {

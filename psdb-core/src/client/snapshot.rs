@@ -128,6 +128,10 @@ impl Client {
 }
 
 impl Snapshot {
+    pub(crate) fn is_same(&self, other: &Snapshot) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// One of its databases. Writes to it are refused.
     pub fn database(&self, name: &str) -> Database {
         self.client().database(name)

@@ -94,6 +94,38 @@ async fn a_value_of_let_serves_an_index_and_a_union_has_the_notes_of_its_pipelin
 }
 
 #[tokio::test]
+async fn a_value_of_let_stays_a_time_and_is_the_only_field_of_a_group() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let given = ["2024-01-01T01:00+02:00", "2024-01-01T00:00+00:00", "2023-12-01T00:00+00:00"];
+    let times = || cluster.client().pipeline_of(&given).expect("it is JSON");
+    let last = || times().group(Summary::all().max("t", "lambda t: datetime.fromisoformat(t)"));
+    for (name, filter, expected) in [
+        ("last", "lambda t: t < last", 2),
+        ("last", "lambda t: t > last - timedelta(days=7)", 2),
+        ("datetime", "lambda t: t == datetime and datetime.year == 2024", 1),
+    ] {
+        let kept = times().let_value(name, last().limit(1)).filter(filter).strict();
+        let kept: Vec<Value> = kept.await.expect(filter).try_collect().await.expect(filter);
+        assert_eq!(kept.len(), expected, "{filter}");
+    }
+}
+
+#[tokio::test]
+async fn a_pipeline_of_another_cluster_or_transaction_is_refused() {
+    let (one, two) =
+        (Cluster::memory().await.expect("starts"), Cluster::memory().await.expect("starts"));
+    let own = numbers(&one.client(), "numbers", 1, 0).await;
+    let foreign = numbers(&two.client(), "numbers", 1, 0).await;
+    let transaction = one.client().begin();
+    let inside = || transaction.client().database("numbers").pipeline().select(N);
+    for other in [foreign.pipeline(), inside()] {
+        let error = results(own.pipeline().union(other)).await.expect_err("it reads other data");
+        assert!(error.to_string().contains("another client, transaction"), "{error}");
+    }
+    assert_eq!(results(inside().union(inside())).await.as_deref(), Ok("[0, 0]"));
+}
+
+#[tokio::test]
 async fn a_union_at_one_moment_does_not_see_later_writes() {
     let cluster = Cluster::memory().await.expect("starts");
     let (client, count) = (cluster.client(), || Summary::all().count("count"));
@@ -149,6 +181,7 @@ async fn bad_input_is_an_error_that_names_the_step() {
             "step 1 (window): the sum of a frame is beyond",
         ),
         (all().select(N).window(rank()).strict(), "item assignment in step 2 (window)"),
+        (all().let_value("a-b", all()), "step 1 (let): 'a-b' is no name"),
         (all().let_value("n", all()), "step 1 (let): its pipeline has more than one result"),
         (all().union(all().limit(1).sort([])), "step 1 (union): step 2 (sort): there is no key"),
         (all().union(all().insert_into("numbers")), "a pipeline within a step cannot write"),

@@ -275,10 +275,21 @@ class Pipeline(Generic[T]):
 
     def _with(self, inner: Pipeline[Any]) -> Pipeline[T]:
         """Takes over the parameters and the files of a pipeline that becomes a part of a step."""
+        if inner._reads_databases() and not self._client.includes(inner._client):
+            raise InvalidQuery("that pipeline belongs to another client, transaction or snapshot")
         parameters = _merged("values", self._parameters or {}, inner._parameters or {})
         files = _merged("options", self._files, inner._files)
         source = (*self._source[:3], parameters or None)
         return Pipeline(self._run, source, self._model, self._steps, files)
+
+    def _reads_databases(self) -> bool:
+        def sources(name: str, steps: tuple[tuple[Any, ...], ...]) -> Iterator[str]:
+            yield name
+            for kind, *parts in steps:
+                if kind in ("join", "union", "let"):
+                    yield from sources(parts[0], () if kind == "join" else parts[1])
+
+        return any(name and name not in self._files for name in sources(self._name, self._steps))
 
     def _adding(self, name: str, known: Argument, *step: object) -> Pipeline[Any]:
         """Appends a step that adds a field."""

@@ -396,9 +396,10 @@ async fn a_pipeline_within_a_step_needs_the_rights_and_reads_no_file() {
             with_inner(it(), "films", exists),
         ]
     };
+    node.allow("write:best", false).await;
     for (allowed, forbidden) in requests("people").into_iter().zip(requests("best")) {
         node.run(allowed).await.expect("it has the rights");
-        let refused = node.run(forbidden).await.expect_err("it may only write there");
+        let refused = node.run(forbidden).await.expect_err("it has no right there");
         assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     }
 

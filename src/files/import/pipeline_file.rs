@@ -12,7 +12,6 @@ use super::{ImportEvent, ImportOptions, Reader, Source};
 use crate::client::{DocumentFile, ResultStream};
 use crate::codec::EncodedDocument;
 use crate::codec::document::Builder;
-use crate::env::Env;
 use crate::files::document::ImportedDocument;
 use crate::files::room::ImportRoom;
 use crate::files::source::Remarks;
@@ -85,10 +84,6 @@ impl DocumentFile for PipelineFile {
         let has_several = self.paths.as_ref().is_some_and(|paths| paths.len() > 1);
         let named = |note| if has_several { note } else { format!("{}: {note}", self.name) };
         self.notes.take().into_iter().map(named).collect()
-    }
-
-    fn env(&self) -> Env {
-        Env::real()
     }
 }
 

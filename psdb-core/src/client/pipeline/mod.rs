@@ -38,9 +38,10 @@ pub use reader::DocumentFile;
 
 use super::Client;
 use super::database::Database;
+use crate::env::Env;
 use crate::query::pipeline::{Join, PipelineSpec, SortKey, Step, Subpipeline, Summary, Window};
 use crate::query::{Lambda, PlanTree};
-use crate::types::{Result, Value};
+use crate::types::{Error, Result, Value};
 
 /// A pipeline that has not started yet. Add its steps, then await it for a [`PipelineCursor`].
 ///
@@ -82,7 +83,7 @@ impl<T> Database<T> {
     /// ```
     pub fn pipeline(&self) -> Pipeline {
         let (database, spec) = (self.untyped(), PipelineSpec::default());
-        Pipeline { request: Request { database, spec, max_age: None, files: Vec::new() }, read: Ok }
+        Pipeline { request: Request::new(database, spec, None), read: Ok }
     }
 }
 
@@ -120,6 +121,13 @@ impl<V> Pipeline<V> {
     #[doc(hidden)]
     pub fn with_file(mut self, name: &str, file: Arc<dyn DocumentFile>) -> Self {
         self.request.files.push((name.to_owned(), file));
+        self
+    }
+
+    /// Lets the steps in the client run and spill in `env` if the database is only in memory.
+    #[doc(hidden)]
+    pub fn with_local_env(mut self, env: Env) -> Self {
+        self.request.local_env = Some(env);
         self
     }
 
@@ -187,8 +195,8 @@ impl<V> Pipeline<V> {
 
     /// Returns the results of `other` after its own.
     ///
-    /// Only the database, the steps and the parameters of `other` count. It runs with the client,
-    /// the transaction and the strictness of this pipeline.
+    /// `other` runs in the transaction of this pipeline, and with its options. If it belongs to
+    /// another cluster, transaction or snapshot, this one fails with [`Error::InvalidRequest`].
     pub fn union<U>(mut self, other: Pipeline<U>) -> Self {
         let inner = self.request.adopt(other.request);
         self.step(Step::Union(inner))
@@ -273,6 +281,15 @@ impl<V> Pipeline<V> {
 impl Request {
     /// Takes over the parameters and the files of a pipeline that becomes a part of a step.
     fn adopt(&mut self, inner: Request) -> Subpipeline {
+        let (own, other) = (&self.database, &inner.database);
+        let is_foreign =
+            !own.router().is_same(other.router()) || !own.scope().includes(other.scope());
+        if is_foreign && (inner.spec.reads_database() || inner.spec.joined().next().is_some()) {
+            let reason =
+                "a pipeline within a step belongs to another client, transaction or snapshot";
+            self.mistake = Some(Error::InvalidRequest { reason: reason.into() });
+        }
+        self.mistake = self.mistake.take().or(inner.mistake);
         self.spec.parameters.add_all(inner.spec.parameters);
         self.files.extend(inner.files);
         Subpipeline::new(inner.database.name(), inner.spec.steps)

@@ -15,6 +15,7 @@ use super::sources::{Appending, Giving, Reading};
 use super::stages::{Computing, Reducing, Slice, Stage, Windowed};
 use crate::client::database::Database;
 use crate::client::scope::Scope;
+use crate::env::Env;
 use crate::query::pipeline::{
     Action, Compiled, End, Label, PipelineSpec, Plan, Planned, Report, Step, Surroundings,
 };
@@ -28,7 +29,11 @@ pub(in crate::client) struct Request {
     pub(in crate::client) spec: PipelineSpec,
     /// How old the documents may be; `None` for reads from the leaders.
     pub(in crate::client) max_age: Option<Duration>,
-    pub(in crate::client) files: Files,
+    pub(super) files: Files,
+    /// Where the steps in the client run and spill if the database is only in memory.
+    pub(super) local_env: Option<Env>,
+    /// Why a pipeline that was built cannot run.
+    pub(super) mistake: Option<Error>,
 }
 
 /// A pipeline that is ready to start.
@@ -40,6 +45,14 @@ pub(super) struct Prepared {
 }
 
 impl Request {
+    pub(in crate::client) fn new(
+        database: Database,
+        spec: PipelineSpec,
+        max_age: Option<Duration>,
+    ) -> Request {
+        Request { database, spec, max_age, files: Vec::new(), local_env: None, mistake: None }
+    }
+
     /// Starts the pipeline.
     #[inline(never)]
     pub(in crate::client) fn run(self) -> BoxFuture<'static, Result<Results>> {
@@ -61,6 +74,7 @@ impl Request {
     /// Compiles the steps, and plans the joins. With `loads`, they get the documents that they keep
     /// in memory.
     pub(super) async fn prepare(&self, loads: bool) -> Result<Prepared> {
+        self.mistake.clone().map_or(Ok(()), Err)?;
         let router = self.database.router();
         let files: Vec<_> = self.files.iter().map(|(name, _)| name.as_str()).collect();
         let (programs, env, now) = (router.programs(), router.env(), router.env().now());
@@ -111,8 +125,8 @@ impl Request {
             database = database.client().snapshot_of(names).await?.database(database.name());
         }
 
-        let of_file = self.files.first().filter(|_| router.env().blocks_inline());
-        let env = of_file.map_or_else(|| router.env().clone(), |(_, file)| file.env());
+        let local = self.local_env.as_ref().filter(|_| router.env().blocks_inline());
+        let env = local.unwrap_or(router.env()).clone();
         Ok(Reader { database, max_age: *max_age, files: Arc::new(self.files.clone()), env })
     }
 }

@@ -27,13 +27,10 @@ pub trait DocumentFile: Debug + Send + Sync {
 
     /// What reading it has shown since the last call, such as a guessed encoding.
     fn take_notes(&self) -> Vec<String>;
-
-    /// Where the steps run and spill if the database is only in memory.
-    fn env(&self) -> Env;
 }
 
 /// The files of a pipeline, each with its name.
-pub(in crate::client) type Files = Vec<(String, Arc<dyn DocumentFile>)>;
+pub(super) type Files = Vec<(String, Arc<dyn DocumentFile>)>;
 
 /// A database or a file, as a pipeline reads it.
 #[derive(Clone)]

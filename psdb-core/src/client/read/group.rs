@@ -86,7 +86,7 @@ impl GroupBy {
         let filter = self.filter.clone().map(Step::Filter);
         let steps = filter.into_iter().chain([Step::Group(summary)]).collect();
         let spec = PipelineSpec { steps, strict: self.strict, parameters: self.parameters.clone() };
-        Request { database: self.database.clone(), spec, max_age: self.max_age, files: Vec::new() }
+        Request::new(self.database.clone(), spec, self.max_age)
     }
 }
 

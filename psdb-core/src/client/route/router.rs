@@ -123,6 +123,11 @@ fn may_stay_unencoded(request: &ShardRequest) -> bool {
 }
 
 impl Router {
+    /// Whether both come from the same connection.
+    pub(crate) fn is_same(&self, other: &Router) -> bool {
+        Arc::ptr_eq(&self.core, &other.core)
+    }
+
     pub(crate) fn new(
         env: Env,
         transport: Arc<dyn Transport>,
@@ -136,11 +141,6 @@ impl Router {
     /// The same router, which also keeps `owner` alive.
     pub(crate) fn keeping(&self, owner: Arc<dyn Send + Sync>) -> Router {
         Router { core: self.core.clone(), keeps_open: Some(owner) }
-    }
-
-    /// Whether both are of clients that were cloned from each other.
-    pub(crate) fn is_same(&self, other: &Router) -> bool {
-        Arc::ptr_eq(&self.core, &other.core)
     }
 
     /// The router for a task that must not keep an embedded database open.

@@ -225,6 +225,10 @@ impl Client {
 }
 
 impl Transaction {
+    pub(crate) fn is_same(&self, other: &Transaction) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     fn new(
         client: Client,
         name: Option<Name>,

@@ -18,7 +18,7 @@ use super::window::{Column, Role as WindowRole, Window, WindowFunction, Windowin
 use crate::env::Env;
 use crate::query::bindings::{size_bytes, used_by};
 use crate::query::lambda::value_in;
-use crate::query::syntax::explicit::{Role, explicit};
+use crate::query::syntax::explicit::{Role, explicit_with};
 use crate::query::syntax::known::Known;
 use crate::query::{Lambda, Parameters, Programs, lambda};
 use crate::types::{
@@ -75,6 +75,8 @@ struct Compiler<'c> {
     missing: Option<Compiled>,
     /// The parameters of all lambdas, and the values of `let` so far.
     shared: Parameters,
+    /// The values of `let` that have times.
+    times: Vec<(String, Known)>,
     /// The only fields that the results have, and the number of the group step that makes them.
     fields: Option<(Vec<String>, u8)>,
     /// Where the results have times.
@@ -105,6 +107,7 @@ impl PipelineSpec {
             values: 0,
             missing: None,
             shared,
+            times: Vec::new(),
             fields: None,
             row: Known::Data,
         };
@@ -186,7 +189,7 @@ impl Compiler<'_> {
                 Planned::Given(Given::range([*start, *end, *step], name.clone())?)
             }
             Step::Union(inner) => {
-                let (branch, row) = self.branch(inner, label)?;
+                let (branch, row, _) = self.branch(inner, label)?;
                 (self.fields, self.row) = (None, self.row.clone().or(row).passed_on());
                 Planned::Union(Box::new(branch))
             }
@@ -207,30 +210,45 @@ impl Compiler<'_> {
         }))
     }
 
-    /// Compiles a pipeline within a step, and returns what is known of its results.
-    fn branch(&mut self, inner: &Subpipeline, label: &Label) -> Result<(Branch, Known)> {
+    /// Compiles a pipeline within a step. Returns what is known of its results, and their only field
+    /// if a group has made just one.
+    fn branch(
+        &mut self,
+        inner: &Subpipeline,
+        label: &Label,
+    ) -> Result<(Branch, Known, Option<String>)> {
         if !are_given(&inner.steps) {
             self.check_source(&inner.database)?;
         }
-        let (shared, fields) = (self.shared.clone(), self.fields.take());
-        let outer_row = std::mem::replace(&mut self.row, Known::Data);
+        let scope = (self.shared.clone(), self.times.clone());
+        let outer = (self.fields.take(), std::mem::replace(&mut self.row, Known::Data));
         let plan = self.plan(&inner.steps, &label.prefix)?;
-        (self.shared, self.fields) = (shared, fields);
-        let row = std::mem::replace(&mut self.row, outer_row);
-        Ok((Branch { database: inner.database.clone(), plan }, row))
+
+        (self.shared, self.times) = scope;
+        let fields = std::mem::replace(&mut self.fields, outer.0);
+        let row = std::mem::replace(&mut self.row, outer.1);
+        let only = fields.filter(|(names, _)| names.len() == 1).and_then(|mut it| it.0.pop());
+        Ok((Branch { database: inner.database.clone(), plan }, row, only))
     }
 
     /// Makes the value of a `let` a parameter, or notes that it is missing.
     fn bind(&mut self, name: &str, inner: &Subpipeline, label: &Label) -> Result<()> {
-        let (branch, _) = self.branch(inner, label)?;
-        if let Some(value) = self.surroundings.values.get(self.values) {
-            self.shared.set_converted(name, Ok(value.clone()));
-            self.values += 1;
-            return Ok(());
+        let is_word = name.chars().all(|c| c.is_alphanumeric() || c == '_');
+        if !is_word || name.chars().next().is_none_or(char::is_numeric) {
+            return Err(refused(format!("'{name:.64}' is no name that a lambda can use")));
         }
+        let (branch, row, field) = self.branch(inner, label)?;
+        let Some(value) = self.surroundings.values.get(self.values) else {
+            let (label, is_field) = (label.clone(), field.is_some());
+            self.missing.get_or_insert(Compiled::NeedsValue { label, branch, is_field });
+            return Ok(());
+        };
 
-        let is_field = matches!(inner.steps.last(), Some(Step::Group(it)) if it.keys.len() + it.aggregates.len() == 1);
-        self.missing.get_or_insert(Compiled::NeedsValue { label: label.clone(), branch, is_field });
+        self.values += 1;
+        self.shared.set_converted(name, Ok(value.clone()));
+        let known = field.map_or_else(|| row.clone(), |field| row.field(&field));
+        self.times.retain(|(other, _)| other != name);
+        self.times.extend(known.has_time().then(|| (name.to_owned(), known)));
         Ok(())
     }
 
@@ -299,7 +317,9 @@ impl Compiler<'_> {
 
         let value = |name: &str| value_in(&values, name);
         let role = if is_key { Role::Key } else { Role::Query };
-        let sent = explicit(&lambda.text, &value, &self.row, role)?;
+        let is_used = |(name, _): &&(String, Known)| program.uses(name) && !own.has(name);
+        let times: Vec<_> = self.times.iter().filter(is_used).cloned().collect();
+        let sent = explicit_with(&lambda.text, (&value, &times), &self.row, role)?;
         let (values, changed, known) = (sent.parameters(values), sent.changed, sent.result);
         let program = changed.as_ref().map_or(Ok(program), |it| programs.bind(it, &values, &[]))?;
         let named = named_by(program.code(), lambda.has_defaults);

@@ -63,7 +63,7 @@ pub enum Step {
     /// Returns its results, and then those of another pipeline.
     Union(Subpipeline),
     /// Runs another pipeline first. Its only result is a parameter of all later steps, or null if
-    /// it has none. If it ends with a group of one field, the value is that field.
+    /// it has none. If a group has left it only one field, the value is that field.
     Let {
         /// The name of the parameter.
         name: String,

@@ -100,9 +100,20 @@ pub(crate) fn explicit(
     argument: &Known,
     role: Role,
 ) -> Result<Explicit> {
+    explicit_with(text, (values, &[]), argument, role)
+}
+
+/// As [`explicit`]. `computed` has the parameters in which a pipeline has computed times.
+pub(crate) fn explicit_with(
+    text: &str,
+    (values, computed): (Values<'_>, &[(String, Known)]),
+    argument: &Known,
+    role: Role,
+) -> Result<Explicit> {
     let mut renamed: Vec<Renaming> = Vec::new();
     loop {
-        let parsed = (argument.has_time() || may_change(text)).then(|| parser::parse(text));
+        let has_time = argument.has_time() || !computed.is_empty();
+        let parsed = (has_time || may_change(text)).then(|| parser::parse(text));
         let Some(Ok((mut parameter, mut body))) = parsed else {
             return Ok(Explicit { changed: None, result: Known::Data, renamed });
         };
@@ -114,10 +125,15 @@ pub(crate) fn explicit(
             Some(renaming) => values(&renaming.from).filter(|_| renaming.to == name),
             None => values(name),
         };
+        let mut variables = computed.to_vec();
+        for (name, _) in &mut variables {
+            renamed.iter().any(|renaming| renaming.declare(name));
+        }
+        variables.push((parameter.clone(), argument.clone()));
 
         let mut writer = Writer {
             values: &values,
-            variables: vec![(parameter.clone(), argument.clone())],
+            variables,
             own: renaming::unused("time", text),
             guesses: role != Role::Stored,
             is_changed: false,
