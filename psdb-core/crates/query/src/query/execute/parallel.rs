@@ -40,11 +40,22 @@ type Look<'l> = dyn FnMut(ObjectRef<'_>, &Meter) -> Result<ControlFlow<()>> + 'l
 /// The first error of `look` or of the source.
 pub(crate) fn fold<S: Source, T: Send + Sync>(
     source: &S,
-    (chosen, program): (&ChosenPlan, Option<&Program>),
+    plan: (&ChosenPlan, Option<&Program>),
     meter: &Meter,
     begin: impl Fn() -> T + Sync,
     look: impl Fn(&mut T, ObjectRef<'_>, &Meter) -> Result<()> + Sync,
 ) -> Result<Vec<T>> {
+    fold_and_end(source, plan, meter, (begin, |state| state), look)
+}
+
+/// Like [`fold`], and calls `end` with the state of each part on the thread of that part.
+pub(crate) fn fold_and_end<S: Source, T, E: Send + Sync>(
+    source: &S,
+    (chosen, program): (&ChosenPlan, Option<&Program>),
+    meter: &Meter,
+    (begin, end): (impl Fn() -> T + Sync, impl Fn(T) -> E + Sync),
+    look: impl Fn(&mut T, ObjectRef<'_>, &Meter) -> Result<()> + Sync,
+) -> Result<Vec<E>> {
     let wanted = if matches!(chosen.plan, Plan::Scan) { parts_for(source) } else { 1 };
     let threads = meter.cores().reserve(wanted);
     let parts = match threads.count() {
@@ -55,17 +66,17 @@ pub(crate) fn fold<S: Source, T: Send + Sync>(
         drop(threads);
         let mut state = begin();
         for_each(source, chosen, meter, program, |document| look(&mut state, document, meter))?;
-        return Ok(vec![state]);
+        return Ok(vec![end(state)]);
     }
 
     let scan = Scan::new(&parts, program, meter);
-    let states: Vec<OnceLock<T>> = parts.iter().map(|_| OnceLock::new()).collect();
+    let states: Vec<OnceLock<E>> = parts.iter().map(|_| OnceLock::new()).collect();
     threads.run(parts.len(), &|at| {
         let mut state = begin();
         scan.read(at, &mut |document, meter| {
             look(&mut state, document, meter).map(ControlFlow::Continue)
         });
-        states[at].get_or_init(|| state);
+        states[at].get_or_init(|| end(state));
     });
     scan.finish(meter)?;
     Ok(states.into_iter().filter_map(OnceLock::into_inner).collect())

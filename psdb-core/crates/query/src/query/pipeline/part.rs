@@ -17,7 +17,7 @@ use super::segment::{Call, End, Kind, Label, Segment};
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
 use crate::query::execute::index_scan::documents;
-use crate::query::execute::parallel::fold;
+use crate::query::execute::parallel::fold_and_end;
 use crate::query::execute::{executor::Found, index_only};
 use crate::query::plan::Plan;
 use crate::query::plan::planner::{PlanRequest, choose, index_on_key};
@@ -223,9 +223,10 @@ impl ShardPart {
         let plan = choose(source, request)?;
         let mut runs = Runs::new(env);
         let begin = || Job::new(segment, env).in_order(plan.plan == Plan::Scan);
-        for mut part in fold(source, (&plan, first), meter, begin, push)? {
-            runs.join(part.take(segment)?.0);
-            job.report_mut().add(&part.report());
+        let end = |mut part: Job| (part.take(segment), part.report());
+        for (taken, report) in fold_and_end(source, (&plan, first), meter, (begin, end), push)? {
+            runs.join(taken?.0);
+            job.report_mut().add(&report);
         }
         Ok(runs)
     }
@@ -236,6 +237,10 @@ impl<S: Source> PartRun<S> {
     pub fn next_page(&mut self) -> Result<Records> {
         if self.ready.is_empty() {
             self.ready = self.compute()?;
+        }
+        // A window reads whole partitions. With whole pages, the next is merged in the meantime.
+        if matches!(self.segment.end.1, End::Window(_)) {
+            return Ok(std::mem::take(&mut self.ready));
         }
         Ok(self.ready.take_first(PAGE_RECORDS).0)
     }

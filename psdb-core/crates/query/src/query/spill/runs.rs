@@ -123,8 +123,11 @@ impl Sorted {
     pub(crate) fn next_page(&mut self) -> Result<Records> {
         let mut page = Vec::new();
         self.fill(&mut page, PAGE_BYTES)?;
-        let (page, count) = Records::new(page).take_first(self.left);
-        self.left -= count;
+        let mut page = Records::new(page);
+        if self.left != u64::MAX {
+            let (first, count) = page.take_first(self.left);
+            (page, self.left) = (first, self.left - count);
+        }
         if self.is_finished() {
             *self = Sorted::default();
         }
