@@ -169,6 +169,10 @@ impl Stage for Shards {
             while let Some(number) = self.empty.pop() {
                 self.refill(number, deadline).await?;
             }
+            if let Some((number, records)) = self.merger.take_only() {
+                self.empty.push(number);
+                return Ok(Some(records));
+            }
             // A part that is finished does not end the page.
             let mut page = Vec::new();
             while let Some(number) = self.merger.drain(&mut page, PAGE_BYTES) {

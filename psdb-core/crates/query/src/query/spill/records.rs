@@ -133,17 +133,15 @@ impl Merger {
         self.inputs.is_empty()
     }
 
+    /// Takes the records of the only input, with its number. They need no merge.
+    pub fn take_only(&mut self) -> Option<(usize, Records)> {
+        let is_only = self.inputs.len() == 1;
+        self.inputs.pop_if(|_| is_only).map(|input| (input.number, input.records))
+    }
+
     /// Moves the smallest records to `out`, until that has `max_bytes`. Stops earlier if an input
     /// needs its next page, and returns the number of that input.
     pub fn drain(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> Option<usize> {
-        if let [only] = &self.inputs[..]
-            && let rest = &only.records.bytes[only.records.at..]
-            && out.len() + rest.len() <= max_bytes
-        {
-            out.extend_from_slice(rest);
-            return self.inputs.pop().map(|input| input.number);
-        }
-
         while out.len() < max_bytes {
             let (smallest, others) = self.inputs.split_last_mut()?;
             out.extend_from_slice(smallest.records.take()?.bytes);

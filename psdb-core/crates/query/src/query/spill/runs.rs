@@ -32,7 +32,7 @@ struct Run {
 pub(crate) struct Sorted {
     runs: Vec<Run>,
     merger: Merger,
-    /// How many more records are returned.
+    /// How many more records are returned. `u64::MAX` stands for all.
     left: u64,
     held_bytes: usize,
 }
