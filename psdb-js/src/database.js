@@ -107,7 +107,12 @@ export function database(connection, name) {
       return (await connection.call(request)).count;
     },
     pipeline: (steps, options = {}) =>
-      results("pipeline", bind({ steps, strict: options.strict, pipelines: options.pipelines }), "result", options),
+      results(
+        "pipeline",
+        bind({ steps, strict: options.strict, pipelines: options.pipelines }),
+        "result",
+        options,
+      ),
 
     async enableFeed(options = {}) {
       await write("PUT feed", { max_age_millis: options.maxAgeMillis }, options);

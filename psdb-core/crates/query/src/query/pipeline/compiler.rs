@@ -210,8 +210,8 @@ impl Compiler<'_> {
         }))
     }
 
-    /// Compiles a pipeline within a step. Returns what is known of its results, and their only field
-    /// if a group has made just one.
+    /// Compiles a pipeline within a step. Returns what is known of its results, and their only
+    /// field if a group has made just one.
     fn branch(
         &mut self,
         inner: &Subpipeline,
