@@ -163,7 +163,7 @@ class Pipeline(Generic[T]):
         known = self._model
         for name, function in functions.items():
             if not isinstance(function, Aggregate):
-                raise InvalidQuery(f"{name} is none of psdb.aggregates; set() computes a field")
+                raise InvalidQuery(f"{name} is not from psdb.aggregates; use set() for it")
             known = with_field(known, name, None)
         computed = [self._aggregate(*it) for it in functions.items()]
         return self._then(known, "window", keys, by, computed)

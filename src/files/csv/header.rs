@@ -35,7 +35,7 @@ pub(crate) struct SampleRow {
 pub(crate) struct TableStart {
     /// The line of the header, or of the first row if there is no header.
     pub(crate) line: u64,
-    /// The number of lines of the header; 0 if there is none.
+    /// The number of lines of the header; 0 without a header.
     pub(crate) header_rows: u64,
     /// The number of columns.
     pub(crate) width: usize,

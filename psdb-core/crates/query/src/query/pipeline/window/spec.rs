@@ -32,9 +32,9 @@ pub enum WindowFunction {
     DenseRank,
     /// Its bucket, from 1, if the partition is cut into this many. The larger ones come first.
     Ntile(u64),
-    /// The value of the result this many positions before it; null if there is none.
+    /// The value of the result this many positions before it; null outside the partition.
     Lag(Lambda, u64),
-    /// The value of the result this many positions behind it; null if there is none.
+    /// The value of the result this many positions behind it; null outside the partition.
     Lead(Lambda, u64),
     /// The value of the first result of its frame.
     First(Lambda, Frame),
