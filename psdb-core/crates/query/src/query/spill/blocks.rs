@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::records::Records;
+use super::records::{Records, make_room};
 use crate::env::{Env, TemporaryFile};
 use crate::types::Result;
 
@@ -59,7 +59,10 @@ impl BlockWriter {
             Some(Err(error)) if self.held_bytes + bytes.len() > room => Err(error),
             _ => {
                 self.held_bytes += bytes.len();
-                Ok(Block::InMemory(Bytes::copy_from_slice(bytes)))
+                let mut kept = Vec::new();
+                make_room(&mut kept, bytes.len(), self.block_bytes());
+                kept.extend_from_slice(bytes);
+                Ok(Block::InMemory(kept.into()))
             }
         }
     }

@@ -19,7 +19,7 @@ mod spool;
 #[cfg(test)]
 mod tests;
 
-pub use records::{Merger, Records};
+pub use records::{Merger, Records, append_bytes};
 pub(crate) use records::{Record, append};
 pub(super) use runs::{Runs, Sorted};
 pub(super) use sorter::Sorter;

@@ -8,9 +8,13 @@
 
 use bytes::Bytes;
 
+use super::PAGE_BYTES;
 use super::key::head;
 
 const HEADER_BYTES: usize = 8;
+
+/// A buffer that outgrows this size gets its full size at once.
+const SMALL_BYTES: usize = 8 << 10;
 
 /// Records that are read from the first to the last. Cheap to clone.
 #[derive(Clone, Default)]
@@ -35,10 +39,32 @@ pub struct Record<'r> {
 #[inline]
 pub(crate) fn append(out: &mut Vec<u8>, key: &[u8], value: &[&[u8]]) {
     let value_bytes: usize = value.iter().map(|part| part.len()).sum();
+    make_room(out, HEADER_BYTES + key.len() + value_bytes, PAGE_BYTES);
     out.extend_from_slice(&(key.len() as u64 | (value_bytes as u64) << 32).to_le_bytes());
     out.extend_from_slice(key);
     for part in value {
         out.extend_from_slice(part);
+    }
+}
+
+/// Appends records that are complete.
+#[inline]
+#[doc(hidden)]
+pub fn append_bytes(out: &mut Vec<u8>, records: &[u8]) {
+    make_room(out, records.len(), PAGE_BYTES);
+    out.extend_from_slice(records);
+}
+
+/// Lets all buffers that are filled up to `full_bytes` have one size.
+///
+/// An allocator keeps freed memory for each size and each thread. Pages are made on changing
+/// threads, so buffers that double from any size would take several times the memory of a sort.
+#[inline]
+pub(super) fn make_room(out: &mut Vec<u8>, more: usize, full_bytes: usize) {
+    // The last record ends behind `full_bytes`.
+    let (needed, capacity) = (out.len() + more, full_bytes + full_bytes / 16);
+    if needed > out.capacity() && (SMALL_BYTES..=capacity).contains(&needed) {
+        out.reserve_exact(capacity - out.len());
     }
 }
 
@@ -144,7 +170,7 @@ impl Merger {
     pub fn drain(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> Option<usize> {
         while out.len() < max_bytes {
             let (smallest, others) = self.inputs.split_last_mut()?;
-            out.extend_from_slice(smallest.records.take()?.bytes);
+            append_bytes(out, smallest.records.take()?.bytes);
             let Some(Record { key, .. }) = smallest.records.peek() else {
                 return self.inputs.pop().map(|input| input.number);
             };

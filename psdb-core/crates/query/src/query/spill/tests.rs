@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::{Runs, Sorter, key};
+use super::{PAGE_BYTES, Runs, Sorter, append, key};
 use crate::env::{Env, SpillLimits};
 use crate::query::Meter;
 use crate::types::Value;
@@ -95,4 +95,18 @@ fn a_damaged_file_is_noticed() {
     assert_eq!(file.read(offset, 6, crc32fast::hash(b"second")).unwrap(), b"second");
     let error = file.read(offset, 6, crc32fast::hash(b"secund")).unwrap_err();
     assert!(error.to_string().contains("a temporary file is damaged"), "{error}");
+}
+
+#[test]
+fn pages_of_any_records_have_buffers_of_one_size() {
+    let capacity = |record_bytes: usize, page_bytes: usize| {
+        let mut page = Vec::new();
+        while page.len() < page_bytes {
+            append(&mut page, b"key", &[&vec![0; record_bytes]]);
+        }
+        page.capacity()
+    };
+    assert_eq!(capacity(7, PAGE_BYTES), capacity(50_000, PAGE_BYTES));
+    assert_eq!(capacity(7, PAGE_BYTES), capacity(300, PAGE_BYTES / 4));
+    assert!(capacity(7, 1_000) < 2_100);
 }

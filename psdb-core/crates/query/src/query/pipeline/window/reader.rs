@@ -40,8 +40,6 @@ pub struct WindowReader {
     /// What the sorts of aggregates have written to disk.
     sorted_bytes: u64,
     builder: Builder,
-    /// Keeps its memory from one page to the next.
-    out: Vec<u8>,
 }
 
 /// What a [`WindowReader`] has, or needs.
@@ -99,7 +97,6 @@ impl WindowReader {
             walk: None,
             sorted_bytes: 0,
             builder: Builder::default(),
-            out: Vec::new(),
         }
     }
 
@@ -115,16 +112,13 @@ impl WindowReader {
 
     /// Works until it has a page of results, or needs input. This blocks.
     pub fn advance(&mut self) -> Result<WindowProgress> {
-        let mut out = std::mem::take(&mut self.out);
+        let mut out = Vec::new();
         self.fill(&mut out).map_err(|error| self.label.name(error))?;
-        let progress = match (out.is_empty(), self.has_ended) {
-            (false, _) => WindowProgress::Output(Records::new(out.clone())),
+        Ok(match (out.is_empty(), self.has_ended) {
+            (false, _) => WindowProgress::Output(Records::new(out)),
             (true, false) => WindowProgress::NeedsInput,
             (true, true) => WindowProgress::Finished,
-        };
-        out.clear();
-        self.out = out;
-        Ok(progress)
+        })
     }
 
     fn fill(&mut self, out: &mut Vec<u8>) -> Result<()> {
@@ -212,6 +206,7 @@ impl WindowReader {
             }
             Ok::<_, Error>(at.saturating_sub(frame.preceding)..end)
         };
+
         let mut room = FRAME_BYTES;
         for (number, (column, slide)) in columns.iter().zip(&mut *slides).enumerate() {
             let source = (spool, number);
