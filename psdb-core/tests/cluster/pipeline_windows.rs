@@ -1,6 +1,8 @@
 //! Proves what the model of pipelines cannot for windows and for pipelines within steps: partitions
 //! beyond memory, limits, times, snapshots, and the errors for bad input.
 
+use std::time::Duration;
+
 use psdb_core::env::SpillLimits;
 use psdb_core::query::pipeline::{
     Frame, Function, Join, SortKey, Step, Summary, Window, WindowFunction,
@@ -142,9 +144,12 @@ async fn a_union_at_one_moment_does_not_see_later_writes() {
 async fn a_union_does_not_return_what_its_pipeline_has_inserted() {
     let cluster = Cluster::memory().await.expect("starts");
     let numbers = numbers(&cluster.client(), "numbers", 2_500, 0).await;
-    let twice = numbers.pipeline().union(numbers.pipeline()).select("lambda d: {'n': d['n']}");
-    let inserted = results(twice.insert_into("numbers")).await;
-    assert_eq!(inserted.as_deref(), Ok(r#"[{"inserted": 5000}]"#));
+    let stale = numbers.stale_ok(Duration::from_mins(1));
+    for (all, expected) in [(numbers.pipeline(), 5_000), (stale.pipeline(), 15_000)] {
+        let twice = all.union(numbers.pipeline()).select("lambda d: {'n': d['n']}");
+        let inserted = results(twice.insert_into("numbers")).await;
+        assert_eq!(inserted, Ok(format!(r#"[{{"inserted": {expected}}}]"#)));
+    }
 }
 
 #[tokio::test]
@@ -182,6 +187,7 @@ async fn bad_input_is_an_error_that_names_the_step() {
         ),
         (all().select(N).window(rank()).strict(), "item assignment in step 2 (window)"),
         (all().let_value("a-b", all()), "step 1 (let): 'a-b' is no name"),
+        (all().let_value("None", all()), "step 1 (let): 'None' is no name"),
         (all().let_value("n", all()), "step 1 (let): its pipeline has more than one result"),
         (all().union(all().limit(1).sort([])), "step 1 (union): step 2 (sort): there is no key"),
         (all().union(all().insert_into("numbers")), "a pipeline within a step cannot write"),

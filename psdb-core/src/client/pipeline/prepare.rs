@@ -111,23 +111,24 @@ impl Request {
         // The first map brings the level, however long a new connection takes.
         router.require_map(router.deadline(database.timeout())).await?;
 
-        let mut database = database.clone();
+        let (mut database, mut max_age) = (database.clone(), *max_age);
         let others: Vec<_> = spec.joined().filter(|name| !files.contains(name)).collect();
         // A union starts late, and must not return what its own pipeline has inserted by then.
         let reads_own_results = spec.steps.iter().any(|step| matches!(step, Step::Union(_)))
             && spec.target().is_some_and(|target| others.contains(&target));
         let needs_snapshot = match database.scope() {
             Scope::OneMoment => !others.is_empty(),
-            scope => reads_own_results && scope.stands_alone() && max_age.is_none(),
+            scope => reads_own_results && scope.stands_alone(),
         };
         if runs && needs_snapshot {
             let names = others.into_iter().chain(first).map(str::to_owned).collect();
             database = database.client().snapshot_of(names).await?.database(database.name());
+            max_age = None;
         }
 
         let local = self.local_env.as_ref().filter(|_| router.env().blocks_inline());
         let env = local.unwrap_or(router.env()).clone();
-        Ok(Reader { database, max_age: *max_age, files: Arc::new(self.files.clone()), env })
+        Ok(Reader { database, max_age, files: Arc::new(self.files.clone()), env })
     }
 }
 

@@ -20,6 +20,7 @@ use crate::query::bindings::{size_bytes, used_by};
 use crate::query::lambda::value_in;
 use crate::query::syntax::explicit::{Role, explicit_with};
 use crate::query::syntax::known::Known;
+use crate::query::syntax::parser::is_keyword;
 use crate::query::{Lambda, Parameters, Programs, lambda};
 use crate::types::{
     Error, FieldPath, Result, Timestamp, Value, read_field_path, validate_database_name,
@@ -183,6 +184,7 @@ impl Compiler<'_> {
                 validate_database_name(database)?;
                 Planned::Insert(database.clone())
             }
+
             Step::Values(values) => Planned::Given(Given::values(values)?),
             Step::Range { start, end, step, name } => {
                 name.iter().try_for_each(|name| self.add_field(name))?;
@@ -194,6 +196,7 @@ impl Compiler<'_> {
                 Planned::Union(Box::new(branch))
             }
             Step::Let { name, value } => return self.bind(name, value, label).map(|()| None),
+
             Step::Filter(filter) => Planned::Action(Action::Filter(self.call(filter, false)?.0)),
             Step::Select(value) => {
                 Planned::Action(Action::Select(self.making(value, None, |value| value)?))
@@ -234,7 +237,7 @@ impl Compiler<'_> {
     /// Makes the value of a `let` a parameter, or notes that it is missing.
     fn bind(&mut self, name: &str, inner: &Subpipeline, label: &Label) -> Result<()> {
         let is_word = name.chars().all(|c| c.is_alphanumeric() || c == '_');
-        if !is_word || name.chars().next().is_none_or(char::is_numeric) {
+        if !is_word || name.chars().next().is_none_or(char::is_numeric) || is_keyword(name) {
             return Err(refused(format!("'{name:.64}' is no name that a lambda can use")));
         }
         let (branch, row, field) = self.branch(inner, label)?;

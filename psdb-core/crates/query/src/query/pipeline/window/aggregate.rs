@@ -76,6 +76,7 @@ impl Aggregate {
         if value.is_empty() {
             return Ok(());
         }
+
         self.count += 1;
         match &mut self.state {
             State::Nothing => {}
@@ -97,6 +98,7 @@ impl Aggregate {
                 if is_low { low } else { high }.insert(number);
                 self.bytes += NUMBER_BYTES;
             }
+
             State::Distinct(counts) => match counts.get_mut(key) {
                 Some(count) => *count += 1,
                 None => {
@@ -129,6 +131,7 @@ impl Aggregate {
         if value.is_empty() {
             return Ok(());
         }
+
         self.count -= 1;
         match &mut self.state {
             State::Nothing => {}

@@ -28,6 +28,8 @@ mod fstring;
 mod hint;
 mod postfix;
 
+pub(in crate::query) use hint::is_keyword;
+
 use super::ast::{Binary, Comparator, Conditional, Kind, Node, Parameter, Unary};
 use super::lexer::{invalid, tokens};
 use super::token::{Token, TokenKind};
@@ -229,7 +231,7 @@ impl<'t> Parser<'t> {
     /// A name that is not a keyword and does not begin with two underscores.
     fn identifier(&mut self, expected: &str) -> Result<String> {
         let TokenKind::Name(name) = self.peek() else { return Err(self.unexpected(expected)) };
-        if hint::is_keyword(name) {
+        if is_keyword(name) {
             return Err(self.unexpected(expected));
         }
         hint::refuse_dunder(name, self.column())?;
