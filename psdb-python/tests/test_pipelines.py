@@ -41,6 +41,7 @@ def test_pipelines_within_steps(psdb_client, films):
     last = films.pipeline().let(newest=newest).filter("lambda f: f['year'] == newest")
     old = films.pipeline(parameters={"year": 1960}).filter("lambda f: f['year'] < year")
     assert last.union(old).select("_id").to_list() == ["ran", "ikiru"]
+    assert len(last.union(films).join(films, "_id").to_list()) == 4
     assert psdb_client.from_values(range(10**12)).limit(2).to_list() == [0, 1]
     assert psdb_client.from_values([date(2024, 5, 1)]).to_list() == ["2024-05-01"]
     with pytest.raises(psdb.InvalidQuery, match="different values for 'year'"):
@@ -51,6 +52,8 @@ def test_a_pipeline_of_another_client_is_refused(psdb_client, films):
     other = psdb.memory()
     with pytest.raises(psdb.InvalidQuery, match="another client"):
         films.pipeline().union(other.create("films").pipeline())
+    with pytest.raises(psdb.InvalidQuery, match="another client"):
+        films.pipeline().join(other["films"], "_id")
     assert films.pipeline().limit(0).union(other.from_values([1])).to_list() == [1]
 
     with psdb_client.transaction() as tx:

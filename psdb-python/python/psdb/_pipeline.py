@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from os import PathLike, fspath, stat
 from pathlib import PurePath
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import _native
 from ._arguments import (
@@ -31,6 +31,9 @@ from ._results import Results
 from ._runner import Runner, same, wait
 from ._warnings import counted, warn_of_fields
 from .aggregates import Aggregate, Descending
+
+if TYPE_CHECKING:
+    from ._database import Database
 
 T = TypeVar("T")
 
@@ -104,7 +107,7 @@ class Pipeline(Generic[T]):
 
     def join(
         self,
-        database: str | PathLike[str] | Pipeline[Any],
+        database: str | PathLike[str] | Database[Any] | Pipeline[Any],
         on: Lambda[T] | Sequence[Lambda[T]],
         *,
         field: str | Sequence[str] = "_id",
@@ -129,7 +132,7 @@ class Pipeline(Generic[T]):
         known = with_field(self._model, name, None) if exists is None else self._model
         return self._with(other)._then(known, "join", other._name, *first, name, left, exists, more)
 
-    def union(self, other: str | PathLike[str] | Pipeline[Any]) -> Pipeline[Any]:
+    def union(self, other: str | PathLike[str] | Database[Any] | Pipeline[Any]) -> Pipeline[Any]:
         """Returns its own results, and then those of a database, a file or another pipeline."""
         inner = self._other(other)
         known = self._model if inner._model is self._model else None
@@ -266,10 +269,12 @@ class Pipeline(Generic[T]):
         argument = None if item.value is None else self._value(item.value)
         return name, item.function, argument, item.number, self._by(item.by), item.frame
 
-    def _other(self, source: str | PathLike[str] | Pipeline[Any]) -> Pipeline[Any]:
+    def _other(self, source: str | PathLike[str] | Database[Any] | Pipeline[Any]) -> Pipeline[Any]:
         """A `str` is never a file, because it may be a name that a user has typed."""
         if isinstance(source, Pipeline):
             return source
+        if not isinstance(source, str | PathLike):
+            return source.pipeline()
         name, files = file_source(source, {}) if isinstance(source, PathLike) else (source, None)
         return Pipeline(self._run, (self._client, name, False, None), None, files=files)
 
