@@ -21,7 +21,7 @@ use super::format::FileFormat;
 use super::import::ImportOptions;
 use super::json::JsonDocuments;
 use super::room::{ImportRoom, SourceCopy};
-use super::source::{self, Remarks, SourceContent};
+use super::source::{self, OpenedSource, Remarks, SourceContent};
 use super::window::ReadWindow;
 use super::workbook::SheetReader;
 use crate::env::lock::{Mutex, rank};
@@ -62,8 +62,7 @@ pub(super) fn open(
     room: ImportRoom,
 ) -> io::Result<(DocumentReader, Vec<Collection>)> {
     let encoding = options.known_encoding().map_err(io::Error::other)?;
-    let ImportOptions { format, keep_metadata, .. } = *options;
-    let is_csv = options.is_csv();
+    let (keep_metadata, is_csv) = (options.keep_metadata, options.is_csv());
     let converter = converter(options, remarks);
 
     // The same bytes once more, for a CSV file.
@@ -120,6 +119,7 @@ pub(super) fn open(
         SourceContent::Parquet => Err(io::Error::other(
             "it is a Parquet file, and this program is built without the feature 'parquet' of psdb",
         )),
+
         SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
             Err(without_metadata())
         }
@@ -133,51 +133,72 @@ pub(super) fn open(
             Ok((DocumentReader::Archive(documents), collections))
         }
         SourceContent::Text if is_csv => {
-            let window = ReadWindow::new(opened.reader);
-            let mut documents = match csv::survey(window, &options.csv, opened.has_mark, remarks)? {
-                Surveyed::Ready(documents) => {
-                    again.stop();
-                    documents
-                }
-                Surveyed::Refused(record) => {
-                    return Ok((DocumentReader::Refused(Some(record)), Vec::new()));
-                }
-                Surveyed::ReadAgain(table) => {
-                    let opened = source::open(again.start()?, encoding, &remarks.unseen())?;
-                    CsvDocuments::new(ReadWindow::new(opened.reader), table)?
-                }
-            };
-            documents.converter = converter;
-            Ok((DocumentReader::Csv(Box::new(documents)), Vec::new()))
+            Ok((csv_reader(opened, again, options, remarks)?, Vec::new()))
         }
-        SourceContent::Text => {
-            let mut window = ReadWindow::new(opened.reader);
-            let expected = match format {
-                Some(FileFormat::Xlsx) => Some("a workbook"),
-                Some(FileFormat::Parquet) => Some("a Parquet file"),
-                _ => None,
-            };
-            if let Some(expected) = expected
-                && !matches!(window.peek()?, Some(b'{' | b'['))
-            {
-                return Err(io::Error::other(if window.bytes().is_empty() {
-                    format!("it is empty, and not {expected}")
-                } else {
-                    format!("it is text, and not {expected}; if it is CSV, add --format csv")
-                }));
-            }
-            if format.is_none() {
-                window.peek()?;
-                if looks_like_csv(window.bytes()) {
-                    remarks.add("it does not begin like JSON; if it is CSV, add --format csv");
-                }
-            }
-            let is_by_line = format == Some(FileFormat::Ndjson);
-            let path = options.path.as_deref().or(options.features.then_some("features"));
-            let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
-            Ok((DocumentReader::Json(json), Vec::new()))
+        SourceContent::Text => Ok((json_reader(opened.reader, options, remarks)?, Vec::new())),
+    }
+}
+
+fn csv_reader(
+    opened: OpenedSource,
+    again: Again,
+    options: &ImportOptions,
+    remarks: &Remarks,
+) -> io::Result<DocumentReader> {
+    let window = ReadWindow::new(opened.reader);
+    let mut documents = match csv::survey(window, &options.csv, opened.has_mark, remarks)? {
+        Surveyed::Ready(documents) => {
+            again.stop();
+            documents
+        }
+        Surveyed::Refused(record) => return Ok(DocumentReader::Refused(Some(record))),
+        Surveyed::ReadAgain(table) => {
+            let encoding = options.known_encoding().map_err(io::Error::other)?;
+            let opened = source::open(again.start()?, encoding, &remarks.unseen())?;
+            CsvDocuments::new(ReadWindow::new(opened.reader), table)?
+        }
+    };
+    documents.converter = converter(options, remarks);
+    Ok(DocumentReader::Csv(Box::new(documents)))
+}
+
+fn json_reader(
+    text: Box<dyn Read + Send>,
+    options: &ImportOptions,
+    remarks: &Remarks,
+) -> io::Result<DocumentReader> {
+    let mut window = ReadWindow::new(text);
+    let expected = match options.format {
+        Some(FileFormat::Xlsx) => Some("a workbook"),
+        Some(FileFormat::Parquet) => Some("a Parquet file"),
+        _ => None,
+    };
+    if let Some(expected) = expected
+        && !matches!(window.peek()?, Some(b'{' | b'['))
+    {
+        return Err(io::Error::other(if window.bytes().is_empty() {
+            format!("it is empty, and not {expected}")
+        } else {
+            format!("it is text, and not {expected}; if it is CSV, add --format csv")
+        }));
+    }
+    if options.format.is_none() {
+        window.peek()?;
+        if looks_like_csv(window.bytes()) {
+            remarks.add("it does not begin like JSON; if it is CSV, add --format csv");
         }
     }
+
+    let is_by_line = options.format == Some(FileFormat::Ndjson);
+    let path = options.path.as_deref().or(options.features.then_some("features"));
+    let converter = converter(options, remarks);
+    Ok(DocumentReader::Json(JsonDocuments::new(
+        window,
+        is_by_line,
+        path,
+        converter,
+        remarks.clone(),
+    )))
 }
 
 /// Refuses an option that would have no effect on this content. A directory has none.
