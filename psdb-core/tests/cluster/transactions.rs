@@ -174,6 +174,17 @@ async fn all_writers_of_hot_documents_get_through() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stale_read_can_need_a_snapshot() {
+    // An embedded database takes one by itself if a transaction ends during the read.
+    let cluster = Cluster::builder().shards(4).start().await.unwrap();
+    let plain = accounts(&cluster.client(), 9).await;
+    let stale = plain.at_one_moment().stale_ok(Duration::from_mins(1));
+    assert_eq!(stale.count(Some("lambda d: d['n'] > 0")).await.unwrap().value.count, 9);
+    let found: Vec<_> = stale.find_all().await.unwrap().try_collect().await.unwrap();
+    assert_eq!(found.len(), 9);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_closure_that_fails_panics_or_never_ends_changes_nothing() {
     let cluster = three_and_three(5).start().await.unwrap();
     let client = cluster.client().with_timeout(Duration::from_secs(5));

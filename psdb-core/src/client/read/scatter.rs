@@ -161,11 +161,15 @@ impl Database {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<ShardAnswer>>> {
         Box::pin(async move {
+            // A new snapshot is recent enough for a stale read, and a shard refuses both together.
+            let mut request = request.clone();
+            request.options.max_age = None;
+
             let databases = by_shard(&mut std::iter::once(info));
             loop {
                 let cluster_snapshot =
                     ClusterSnapshot::shared(self.router(), &databases, deadline).await?;
-                match cluster_snapshot.ask_all(&info.shards, request, handle, deadline).await {
+                match cluster_snapshot.ask_all(&info.shards, &request, handle, deadline).await {
                     // A replica is gone, and its state too.
                     Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
                         if !self.router().has_passed(deadline) => {}
