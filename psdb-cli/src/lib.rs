@@ -77,6 +77,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 #[doc(hidden)]
 pub fn main(words: Vec<OsString>, manual: Option<PathBuf>) -> u8 {
     pages::install(manual);
+    // A write beyond the limit for the size of files then fails, instead of killing the process.
+    #[cfg(unix)]
+    let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
+
     let arguments = CliArguments::parse_from(words);
     let terminal = Terminal {
         stdin: std::io::stdin().is_terminal(),

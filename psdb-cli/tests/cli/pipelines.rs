@@ -363,3 +363,15 @@ fn sql_and_the_syntax_of_mongodb_get_one_hint() {
     shell.done("create from");
     shell.done("delete from --yes");
 }
+
+#[cfg(unix)]
+#[test]
+fn a_file_beyond_the_limit_of_the_process_is_an_error() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let script = "ulimit -f 1; exec \"$0\" 'from range 0 9999 to numbers.ndjson'";
+    let mut limited = std::process::Command::new("sh");
+    limited.args(["-c", script, env!("CARGO_BIN_EXE_psdb")]).current_dir(folder.path());
+    let ran = limited.output().expect("sh runs");
+    let told = String::from_utf8_lossy(&ran.stderr);
+    assert!(ran.status.code() == Some(1) && told.contains("numbers.ndjson"), "{ran:?}");
+}
