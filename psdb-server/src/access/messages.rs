@@ -362,7 +362,9 @@ impl Access {
         envelope: &ShardEnvelope,
     ) -> Result<(), Error> {
         let request = &envelope.request;
-        let expired = || Error::CursorExpired { what: "a query that did not begin here".into() };
+        let expired = || Error::CursorExpired {
+            what: "a node that has restarted since, or did not begin it".into(),
+        };
         for (role, database) in envelope.further_needs() {
             self.check_database(rules, user, role, database).await?;
         }
