@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::support::deadline::eventually;
 use super::support::processes::Processes;
+use super::ways_back::healthy;
 
 const DOCUMENTS: u64 = 2_000;
 const WHOLE_AGAIN: &str = "a damaged replica is whole again";
@@ -72,8 +73,9 @@ async fn flips_under_load_cost_no_request() {
         notes.insert_all((0..DOCUMENTS).map(note)).await.expect("inserts");
         databases.push(notes);
     }
-    // A clean stop writes the pages.
+    // A clean stop writes the pages, if the replica runs. An insert waits for two of them only.
     for worker in workers {
+        healthy(&client).await;
         cluster.node(worker).stop("-TERM").await;
         cluster.node(worker).start().await;
     }

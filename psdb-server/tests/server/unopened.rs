@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use psdb::env::Env;
 use psdb::raft::Offline;
@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::support::deadline::eventually;
 use super::support::processes::Processes;
+use super::ways_back::healthy;
 
 /// How long the cluster may take to serve again.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
@@ -36,12 +37,31 @@ async fn with_page_files() -> (Processes, Client) {
     let mut cluster = Processes::start(1, 3, 1).await;
     let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
     insert(&client.database("notes"), 0, 100).await;
+
+    // The insert has waited for two replicas only. The third may not even run yet.
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     for worker in ["w1", "w2", "w3"] {
-        assert_eq!(cluster.node(worker).stop("-TERM").await.code(), Some(0));
+        loop {
+            healthy(&client).await;
+            assert_eq!(cluster.node(worker).stop("-TERM").await.code(), Some(0));
+            let stored = stored_documents(&cluster, worker);
+            cluster.node(worker).start().await;
+            if stored == Ok(100) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "the page file of {worker} has {stored:?}");
+        }
     }
-    cluster.start_all().await;
     assert_eq!(counted(&client).await, 100);
     (cluster, client)
+}
+
+/// Counts the documents in the page file of a worker that does not run.
+fn stored_documents(cluster: &Processes, worker: &str) -> Result<u64, String> {
+    let node = Offline::open(&Env::real(), &cluster.directory().join(worker)).expect("it is free");
+    let found = node.check::<Shard>(GroupId(1)).map_err(|error| error.to_string())?.store;
+    let documents = found.trees.iter().filter(|tree| tree.name.starts_with(b"documents/"));
+    Ok(documents.map(|tree| tree.entries).sum())
 }
 
 /// The page file of a worker's only shard.
@@ -113,10 +133,7 @@ async fn workers_without_their_log_are_refused_with_65_and_keep_their_page_files
 
     // The third worker has all documents, and no other replica has emptied it.
     assert_eq!(cluster.node("w3").stop("-TERM").await.code(), Some(0));
-    let third = Offline::open(&Env::real(), &cluster.directory().join("w3")).expect("it is free");
-    let found = third.check::<Shard>(GroupId(1)).expect("it can be read").store;
-    let documents = found.trees.iter().filter(|tree| tree.name.starts_with(b"documents/"));
-    assert_eq!(documents.map(|tree| tree.entries).sum::<u64>(), 100);
+    assert_eq!(stored_documents(&cluster, "w3"), Ok(100));
 }
 
 #[tokio::test]
