@@ -87,7 +87,9 @@ fn ask(program: &str, entries: &[Entry]) -> Vec<Entry> {
     let place = tempfile::tempdir().expect("a directory for the test");
     let mut answers = Vec::new();
     for call in entries.chunk_by(|_, next| next.asked.starts_with('>')) {
-        let lines: Vec<&str> = call[1..].iter().map(|entry| &entry.asked[2..]).collect();
+        let lines = call[1..].iter().map(|entry| &entry.asked[2..]);
+        let lines: Vec<&str> =
+            lines.flat_map(|line| [Some(line), awaited(line)]).flatten().collect();
         let output = run(program, &call[0].asked[2..], &lines, place.path());
 
         if call.len() == 1 {
@@ -101,9 +103,17 @@ fn ask(program: &str, entries: &[Entry]) -> Vec<Entry> {
         for entry in &call[1..] {
             let said = facts(output.next().unwrap_or_default());
             answers.push(Entry { asked: entry.asked.clone(), said });
+            if awaited(&entry.asked[2..]).is_some() {
+                output.next();
+            }
         }
     }
     answers
+}
+
+/// The line that waits for the index which `line` only begins. Later lines may need that index.
+fn awaited(line: &str) -> Option<&str> {
+    line.strip_suffix(" --no-wait").filter(|line| line.starts_with("index create "))
 }
 
 /// Runs a call to its end and returns what it wrote to standard output.
