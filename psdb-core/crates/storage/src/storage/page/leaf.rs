@@ -124,6 +124,13 @@ impl Page {
         Value::Chain { length: u32_at(value, 0), head: Pointer::decode(head) }
     }
 
+    /// As [`Page::key`], for a page that is known to be a leaf.
+    #[inline]
+    pub(in crate::storage) fn leaf_key(&self, at: usize) -> &[u8] {
+        let cell = &self.bytes[self.slot(at)..];
+        &cell[KEY..KEY + slots::key_length(cell)]
+    }
+
     /// Where in this page a value is that was borrowed from it.
     pub(in crate::storage) fn place_of(&self, value: &[u8]) -> Range<usize> {
         let start = value.as_ptr().addr() - self.bytes.as_ptr().addr();

@@ -74,6 +74,13 @@ impl Leaf {
         black_box(self.page.touch_cells(self.from));
     }
 
+    /// Reads each line of the processor's cache that the page has. Cells are in descending order of
+    /// their addresses, so the processor would not load them ahead by itself.
+    #[doc(hidden)]
+    pub fn touch_all(&self) {
+        black_box(self.page.bytes().iter().step_by(64).fold(0, |sum, byte| sum ^ byte));
+    }
+
     /// Whether its last key is above `key`.
     #[doc(hidden)]
     pub fn ends_after(&self, key: &[u8]) -> bool {
@@ -82,9 +89,22 @@ impl Leaf {
 
     /// The values in the order of their keys.
     pub fn values(&self) -> impl ExactSizeIterator<Item = LeafValue<'_>> {
-        (self.from..self.page.count()).map(|at| match self.page.value(at) {
+        (self.from..self.page.count()).map(|at| self.value(at))
+    }
+
+    /// The keys with their values, in order.
+    #[doc(hidden)]
+    #[inline]
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = (&[u8], LeafValue<'_>)> {
+        (self.from..self.page.count()).map(|at| (self.page.leaf_key(at), self.value(at)))
+    }
+
+    #[allow(clippy::inline_always, reason = "a scan calls this for each entry")]
+    #[inline(always)]
+    fn value(&self, at: usize) -> LeafValue<'_> {
+        match self.page.value(at) {
             page::Value::Inline(value) => LeafValue::Here(value),
             page::Value::Chain { length, head } => LeafValue::Elsewhere(Chain { length, head }),
-        })
+        }
     }
 }

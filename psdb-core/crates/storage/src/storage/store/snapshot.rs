@@ -335,6 +335,12 @@ impl Tree {
         range.set_upper_pages(self.upper_pages.clone());
         range
     }
+
+    /// Returns the leaves in ascending order, from the key `first` on.
+    #[doc(hidden)]
+    pub fn leaves(&self, first: &[u8]) -> Leaves {
+        Leaves::new(self.range(Bound::Included(first), Bound::Unbounded, Direction::Ascending))
+    }
 }
 
 impl fmt::Debug for Snapshot {
