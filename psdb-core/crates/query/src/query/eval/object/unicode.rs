@@ -7,8 +7,8 @@
 //! **Not supported:** normalization.
 
 use super::unicode_tables::{
-    ALPHABETIC, CASE_FOLD, CASE_IGNORABLE, CASED, DECIMAL, DIGIT, LOWER, NUMERIC, PRINTABLE, TITLE,
-    UPPER,
+    ALPHABETIC, CASE_FOLD, CASE_IGNORABLE, CASED, DECIMAL, DIGIT, LOWER, MARK, NUMERIC, PRINTABLE,
+    TITLE, UPPER,
 };
 use crate::query::eval::exception::Eval;
 use crate::query::eval::meter::Meter;
@@ -36,6 +36,11 @@ pub(in crate::query) fn is_digit(c: char) -> bool {
 
 pub(in crate::query) fn is_alnum(c: char) -> bool {
     is_alpha(c) || is_digit(c) || within(c, &NUMERIC)
+}
+
+/// Whether `c` belongs to the character before it, as an accent does.
+pub(in crate::query) fn is_mark(c: char) -> bool {
+    within(c, &MARK)
 }
 
 pub(in crate::query) fn is_space(c: char) -> bool {
@@ -174,10 +179,15 @@ pub(in crate::query) fn capitalize(text: &str, meter: &Meter) -> Eval<String> {
 /// `str.casefold`: as lower case, but more spellings become equal, such as `ß` and `ss`.
 pub(in crate::query) fn casefold(text: &str, meter: &Meter) -> Eval<String> {
     map_chars(text, meter, |_, c, out| {
-        match CASE_FOLD.binary_search_by_key(&c, |(from, _)| *from) {
-            Ok(at) => out.push_str(CASE_FOLD[at].1),
-            Err(_) => append_case(c, c.to_lowercase(), out),
-        }
+        append_folded(c, out);
         Ok(())
     })
+}
+
+/// Appends what `str.casefold` makes of `c`.
+pub(in crate::query) fn append_folded(c: char, out: &mut String) {
+    match CASE_FOLD.binary_search_by_key(&c, |(from, _)| *from) {
+        Ok(at) => out.push_str(CASE_FOLD[at].1),
+        Err(_) => append_case(c, c.to_lowercase(), out),
+    }
 }
