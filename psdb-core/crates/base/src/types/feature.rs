@@ -68,6 +68,8 @@ pub enum Feature {
     Months,
     /// A shard runs its part of a window step.
     Windows,
+    /// Lambdas have the module `search`, and there are text indexes and vector indexes.
+    Search,
 }
 
 impl Feature {
@@ -100,7 +102,8 @@ impl Feature {
             | Feature::LastBackup
             | Feature::Migration
             | Feature::Months
-            | Feature::Windows => 5,
+            | Feature::Windows
+            | Feature::Search => 5,
         }
     }
 
@@ -122,6 +125,7 @@ impl Feature {
             Feature::Migration => "a migration",
             Feature::Months => "an index or a rule with relativedelta",
             Feature::Windows => "a window step",
+            Feature::Search => "search by words or vectors",
             _ => "this request",
         }
     }

@@ -37,6 +37,11 @@ impl Limits {
     pub const INDEXES: usize = 64;
     /// The largest number of fields of an index.
     pub const INDEX_FIELDS: usize = 16;
+    /// The most bytes of the texts of one document whose words a text index has. Every search reads
+    /// the documents with longer texts.
+    pub const INDEXED_TEXT_BYTES: usize = 1 << 20;
+    /// The most elements of the vectors in an index.
+    pub const VECTOR_ELEMENTS: u32 = 16_384;
     /// The longest name of an index, in bytes.
     pub const INDEX_NAME_BYTES: usize = 256;
     /// The largest number of rules of a database.

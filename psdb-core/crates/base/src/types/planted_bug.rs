@@ -152,11 +152,29 @@ pub enum PlantedBug {
     ClaimsStayBehind,
     /// A migration is undone although the target has taken writes.
     UndoDropsWrites,
+    /// An update leaves the postings of the old text.
+    OldPostingStays,
+    /// A block of postings loses one when it is split.
+    FullBlockLosesOne,
+    /// A text score has the statistics of only one shard.
+    StatisticsOfOneShard,
+    /// Each page of a query has new statistics.
+    StatisticsPerPage,
+    /// Equal scores or distances are in the order of the index, not of their ids.
+    TieByCandidate,
+    /// The filter of a search runs only on as many documents as its limit.
+    FilterAfterLimit,
+    /// The bound of a vector leaves out the error of its code.
+    BoundWithoutError,
+    /// An update keeps the code of the old vector.
+    OldCodeStays,
+    /// The products of a long vector are added in 32 bits.
+    SumOverflows,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 71] = [
+    pub const ALL: [PlantedBug; 80] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -189,6 +207,15 @@ impl PlantedBug {
         PlantedBug::PlainSpill,
         PlantedBug::PlainSnapshot,
         PlantedBug::PlainBackup,
+        PlantedBug::OldPostingStays,
+        PlantedBug::FullBlockLosesOne,
+        PlantedBug::StatisticsOfOneShard,
+        PlantedBug::StatisticsPerPage,
+        PlantedBug::TieByCandidate,
+        PlantedBug::FilterAfterLimit,
+        PlantedBug::BoundWithoutError,
+        PlantedBug::OldCodeStays,
+        PlantedBug::SumOverflows,
         PlantedBug::ReadShardsNotPrepared,
         PlantedBug::AppliedBeforeSync,
         PlantedBug::ReadAtOnceUnchecked,
@@ -265,6 +292,15 @@ impl PlantedBug {
             PlantedBug::PlainSpill => "plain-spill",
             PlantedBug::PlainSnapshot => "plain-snapshot",
             PlantedBug::PlainBackup => "plain-backup",
+            PlantedBug::OldPostingStays => "old-posting-stays",
+            PlantedBug::FullBlockLosesOne => "full-block-loses-one",
+            PlantedBug::StatisticsOfOneShard => "statistics-of-one-shard",
+            PlantedBug::StatisticsPerPage => "statistics-per-page",
+            PlantedBug::TieByCandidate => "tie-by-candidate",
+            PlantedBug::FilterAfterLimit => "filter-after-limit",
+            PlantedBug::BoundWithoutError => "bound-without-error",
+            PlantedBug::OldCodeStays => "old-code-stays",
+            PlantedBug::SumOverflows => "sum-overflows",
             PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
             PlantedBug::AppliedBeforeSync => "applied-before-sync",
             PlantedBug::ReadAtOnceUnchecked => "read-at-once-unchecked",
