@@ -20,7 +20,7 @@ use super::syntax::explicit::{Role, explicit};
 use super::syntax::known::Known;
 use super::syntax::now::{self, NOW};
 use super::template::are_identical;
-use super::{Lambda, Parameters, Program, Programs};
+use super::{Lambda, Parameters, Program, Programs, search};
 use crate::types::{Result, Timestamp, Value};
 
 /// What a lambda is for. A request has at most one lambda for each purpose.
@@ -200,6 +200,13 @@ impl Bindings {
     #[doc(hidden)]
     pub fn uses_now(&self) -> bool {
         self.0.iter().flatten().any(|(name, _)| name == NOW)
+    }
+
+    /// Whether a filter with these values uses the module `search`.
+    #[doc(hidden)]
+    pub fn filter_searches(&self, text: &str) -> bool {
+        search::is_used_by(text)
+            && value_in(&self.0[Purpose::Filter as usize], search::MODULE).is_none()
     }
 
     /// The values of one lambda.

@@ -154,11 +154,15 @@ pub(super) fn computes_with_times(node: &mut Node, is_read: bool) -> bool {
     computes
 }
 
+/// The program of a lambda that [`path`] has accepted.
+pub(super) fn program(text: &str) -> Option<Program> {
+    let (parameter, body) = parser::parse(text).ok()?;
+    let code = compiler::compile_for_index(&parameter, &body).ok()?;
+    Some(Program::new(Compiled::of(code, 0, None, false), Vec::new()))
+}
+
 fn compiled(text: &str, is_earlier: bool) -> Compute {
-    let parsed = parser::parse(text);
-    let code = parsed.and_then(|(parameter, body)| compiler::compile_for_index(&parameter, &body));
-    let program = code.map(|code| Program::new(Compiled::of(code, 0, None, false), Vec::new()));
-    let program = program.ok();
+    let program = program(text);
     Compute(Arc::new(move |document| match &program {
         Some(program) => compute(program, document, is_earlier),
         None => holding(unknown()),

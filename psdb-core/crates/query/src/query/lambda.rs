@@ -18,6 +18,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::bindings::{size_bytes, used_by};
+use super::search::bm25::STATISTICS;
 use super::syntax::bind::{Copies, Room, bind};
 use super::syntax::explicit::{Role, explicit, with_new_name};
 use super::syntax::known::Known;
@@ -260,12 +261,13 @@ impl Parameters {
     /// is not JSON.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn bind_to(&self, text: &str) -> Result<Lambda> {
-        // The request that runs the lambda sets the time.
+        // The request that runs the lambda sets the time and the statistics.
         let mut at_any_time = self.clone();
         at_any_time.set_now(Timestamp::default());
+        at_any_time.set_statistics(Value::Null);
         let program = Programs::default().bind(text, &[], at_any_time.values()?)?;
         let mut used = used_by(Some(&program));
-        used.retain(|(name, _)| name != NOW);
+        used.retain(|(name, _)| !is_hidden(name));
         Ok(Lambda::with_values(text, used))
     }
 
@@ -304,7 +306,7 @@ impl Parameters {
 
     /// Returns an error for the first parameter that is not used: its name is probably misspelt.
     pub(super) fn check_used(&self, is_used: impl Fn(&str) -> bool) -> Result<()> {
-        let unused = self.values.iter().find(|(name, _)| name != NOW && !is_used(name));
+        let unused = self.values.iter().find(|(name, _)| !is_hidden(name) && !is_used(name));
         unused.map_or(Ok(()), |(name, _)| Err(Parameters::unused(name)))
     }
 
@@ -324,6 +326,11 @@ impl Parameters {
         let reason = format!("no lambda uses the parameter '{name}'; is its name right?");
         Error::InvalidRequest { reason }
     }
+}
+
+/// Whether PSDB itself sets this parameter.
+pub(super) fn is_hidden(name: &str) -> bool {
+    name == NOW || name == STATISTICS
 }
 
 /// The value of a name among parameters that are in the order of their names.

@@ -36,6 +36,7 @@ mod plan;
 mod predicate;
 mod program;
 mod program_cache;
+pub mod search;
 mod source;
 mod spec;
 #[doc(hidden)]

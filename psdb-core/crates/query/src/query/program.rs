@@ -222,6 +222,16 @@ impl Program {
         self.0.compiled.tree.iter().flat_map(|tree| tree.named(&self.0.values))
     }
 
+    /// Whether the lambda allows approximate results, with `candidates=N`.
+    #[doc(hidden)]
+    pub fn is_approximate(&self) -> bool {
+        let mut allows = false;
+        self.code().visit_all(&mut |code| {
+            allows |= matches!(code, Code::Search(call) if call.allows_approximation());
+        });
+        allows
+    }
+
     /// Whether the lambda uses a parameter with this name.
     pub(super) fn uses(&self, name: &str) -> bool {
         self.0.compiled.tree.as_ref().is_some_and(|tree| tree.uses(name))

@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use super::Program;
 use super::expr::Expr;
-use super::lambda::{Named, Parameters, in_order, value_in};
+use super::lambda::{Named, Parameters, in_order, is_hidden, value_in};
+use super::search::bm25::STATISTICS;
 use super::syntax::literals;
-use super::syntax::now::NOW;
 use super::template::Template;
 use crate::env::lock::{Mutex, rank};
 use crate::sorted::SortedMap;
@@ -114,17 +114,19 @@ impl Programs {
         let mut values = Vec::with_capacity(own.len() + shared.len() + constants.len());
         values.extend(parameters.clone().enumerate().map(value).chain(constants));
         template.program(values).map_err(|error| {
-            if parameters.clone().next().is_some() && parameters.clone().all(|it| it.0 == NOW) {
+            if parameters.clone().next().is_some() && parameters.clone().all(|it| is_hidden(&it.0))
+            {
                 return error;
             }
             // The column of a mistake is its place in the text that has the values as constants.
+            let statistics = parameters.clone().find(|it| it.0 == STATISTICS);
             let filled = Parameters::fill_with(text, &in_order(parameters.cloned().collect()));
+            let compile = |text: String| match statistics {
+                Some(hidden) => Programs::default().bind(&text, &[], std::slice::from_ref(hidden)),
+                None => Program::compile(&text),
+            };
             let is_whole = |text: &String| Expr::parse(text).is_ok();
-            filled
-                .ok()
-                .filter(is_whole)
-                .and_then(|text| Program::compile(&text).err())
-                .unwrap_or(error)
+            filled.ok().filter(is_whole).and_then(|text| compile(text).err()).unwrap_or(error)
         })
     }
 

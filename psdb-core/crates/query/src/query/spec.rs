@@ -4,7 +4,7 @@
 //! the compiled lambdas.
 
 use super::bindings::{ByPurpose, compile};
-use super::{Lambda, Parameters, Program, Programs};
+use super::{Lambda, Parameters, Program, Programs, search};
 use crate::types::{Result, Timestamp};
 
 /// Which documents a query returns, in which order and in which form. The default is all documents
@@ -44,6 +44,13 @@ impl QuerySpec {
         let lambdas = [&mut self.filter, &mut self.sort, &mut self.select]
             .map(|lambda| lambda.as_mut().map(|it| (&mut it.text, &it.parameters)));
         compile(programs, lambdas, &self.parameters, now)
+    }
+
+    /// False if no lambda computes a text score.
+    #[doc(hidden)]
+    pub fn may_score(&self) -> bool {
+        let lambdas = [&self.filter, &self.sort, &self.select].into_iter().flatten();
+        lambdas.map(Lambda::text).any(search::may_score)
     }
 
     /// About how many bytes the values of the parameters have.

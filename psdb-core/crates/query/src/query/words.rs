@@ -3,6 +3,7 @@
 //! **See also:** `docs/query-language.md`, which explains each.
 
 use super::eval::object::{Builtin, Method, Type};
+use super::search::FUNCTIONS;
 
 /// The names of all methods, such as `startswith`.
 pub fn methods() -> impl Iterator<Item = &'static str> {
@@ -13,7 +14,7 @@ pub fn methods() -> impl Iterator<Item = &'static str> {
 pub fn functions() -> impl Iterator<Item = &'static str> {
     let is_callable = |name: &&str| !matches!(*name, "NoneType" | "object");
     let types = Type::NAMED.iter().map(|(name, _)| *name).filter(is_callable);
-    Builtin::ALL.iter().map(|function| function.name()).chain(types)
+    Builtin::ALL.iter().map(|function| function.name()).chain(types).chain(FUNCTIONS)
 }
 
 #[cfg(test)]

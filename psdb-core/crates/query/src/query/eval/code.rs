@@ -5,11 +5,14 @@
 //! so that they run without allocating memory: a field with a constant name, `get`, `in` with
 //! constants.
 
+use std::sync::Arc;
+
 use num_bigint::BigInt;
 
 use super::constants::Constants;
 use super::datetime::time::Time;
 use super::object::{Builtin, Method, Type};
+use super::search::SearchCall;
 use crate::codec::Place;
 use crate::query::syntax::ast::{Binary, Comparator, Made, Unary};
 
@@ -50,6 +53,7 @@ pub(crate) enum Code {
     Slice(Box<Code>, Box<[Option<Code>; 3]>),
     Call(Box<Call>),
     MethodCall(Box<MethodCall>),
+    Search(Arc<SearchCall>),
     /// `target.get(key, default)`.
     Get(Box<Get>),
     Unary(Unary, Box<Code>),
@@ -274,6 +278,9 @@ impl Code {
                 }
                 Code::Call(call) => of_call(&call.function, &call.arguments, &mut pending),
                 Code::MethodCall(call) => of_call(&call.receiver, &call.arguments, &mut pending),
+                Code::Search(call) => {
+                    pending.extend(call.computed().into_iter().chain([&call.subject]))
+                }
                 Code::Get(parts) => {
                     pending.extend(parts.default.iter().chain([&parts.target]));
                     if let Key::Computed(key) = &parts.key {

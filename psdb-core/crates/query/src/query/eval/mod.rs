@@ -10,7 +10,7 @@
 //! - `builtins`, `construct`, `methods`: built-in functions, calls of types, methods.
 //! - `sorted`, `sort`: `sorted()`, `min()` and `max()`.
 //! - `regex`, `regex_syntax`, `pattern`: regular expressions.
-//! - `math`: the module of this name. `format`: f-strings, `str.format`, rounding.
+//! - `math`, `search`: the modules of these names. `format`: f-strings, `str.format`, rounding.
 //! - `constants`: lookups among constants. `shortcut`: common predicates that need no evaluation.
 //! - `meter`: the limits of steps and memory. `exception`: why an evaluation has no value.
 //!
@@ -42,6 +42,7 @@ pub(super) mod object;
 mod pattern;
 mod regex;
 pub(super) mod regex_syntax;
+pub(super) mod search;
 pub(super) mod shortcut;
 mod sort;
 mod sorted;
@@ -201,6 +202,7 @@ impl<'a> Context<'a> {
             Code::Slice(target, parts) => self.slice(target, parts, env),
             Code::Call(call) => self.call_code(call, env),
             Code::MethodCall(call) => self.method_call(call, env),
+            Code::Search(call) => self.search_call(call, env),
             Code::FString(parts) => self.fstring(parts, env),
             Code::List(items) => Ok(Object::list(self.elements(items, env)?)),
             Code::Tuple(items) => Ok(Object::tuple(self.elements(items, env)?)),

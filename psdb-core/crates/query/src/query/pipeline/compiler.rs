@@ -2,13 +2,13 @@
 //!
 //! The value of a `let` is a parameter of the later steps, so it has to be known before they are
 //! compiled. Compiling stops at the first one that is not known. The client runs that pipeline, and
-//! compiles again.
+//! compiles again. The statistics of text scores come in the same way.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::given::Given;
-use super::named_fields::named_by;
+use super::named_fields::{named_by, only_fields_of};
 use super::plan::{Branch, Plan, Planned};
 use super::segment::{Action, Call, End, Grouping, JoinKey, Joining, Key, Kind, Label, Measure};
 use super::spec::{
@@ -18,10 +18,11 @@ use super::window::{Column, Role as WindowRole, Window, WindowFunction, Windowin
 use crate::env::Env;
 use crate::query::bindings::{size_bytes, used_by};
 use crate::query::lambda::value_in;
+use crate::query::search::{ScoredWords, may_score};
 use crate::query::syntax::explicit::{Role, explicit_with};
 use crate::query::syntax::known::Known;
 use crate::query::syntax::parser::is_keyword;
-use crate::query::{Lambda, Parameters, Programs, lambda};
+use crate::query::{Lambda, Parameters, Program, Programs, lambda};
 use crate::types::{
     Error, FieldPath, Result, Timestamp, Value, read_field_path, validate_database_name,
 };
@@ -44,9 +45,11 @@ pub struct Surroundings<'s> {
     /// It has the seeds that are missing.
     pub env: &'s Env,
     pub now: Timestamp,
+    /// The database that the pipeline begins with.
+    pub database: &'s str,
     /// The names that stand for files.
     pub files: &'s [&'s str],
-    /// The results of [`Compiled::NeedsValue`] so far.
+    /// The results of [`Compiled::NeedsValue`] and [`Compiled::NeedsStatistics`] so far.
     pub values: &'s [Value],
 }
 
@@ -59,6 +62,11 @@ pub enum Compiled {
         label: Label,
         branch: Branch,
         is_field: bool,
+    },
+    /// The weights of these scores in a database are needed.
+    NeedsStatistics {
+        database: String,
+        scored: Vec<ScoredWords>,
     },
 }
 
@@ -82,6 +90,14 @@ struct Compiler<'c> {
     fields: Option<(Vec<String>, u8)>,
     /// Where the results have times.
     row: Known,
+    /// Whose documents the results are, if they are any.
+    documents: Option<Documents>,
+}
+
+/// The stored documents of a database, with the fields that steps have set in them.
+struct Documents {
+    database: String,
+    set: Vec<String>,
 }
 
 impl PipelineSpec {
@@ -99,6 +115,7 @@ impl PipelineSpec {
         self.parameters.values()?;
         let mut shared = self.parameters.clone();
         shared.set_now(surroundings.now);
+        shared.set_statistics(Value::Null);
         let mut compiler = Compiler {
             spec: self,
             surroundings,
@@ -111,7 +128,9 @@ impl PipelineSpec {
             times: Vec::new(),
             fields: None,
             row: Known::Data,
+            documents: None,
         };
+        compiler.begin_with(surroundings.database);
 
         let plan = compiler.plan(&self.steps, "").map_err(|error| {
             // A misspelt parameter explains an unknown name, so it is reported first.
@@ -157,6 +176,15 @@ impl Compiler<'_> {
             let compiled = self.step(step, &label).map_err(|error| label.name(error))?;
             if self.missing.is_some() {
                 break;
+            }
+            if let Step::Select(_)
+            | Step::Unnest { name: None, .. }
+            | Step::Group(_)
+            | Step::Union(_)
+            | Step::Values(_)
+            | Step::Range { .. } = step
+            {
+                self.documents = None;
             }
             planned.extend(compiled.map(|compiled| (label.clone(), compiled)));
             if let Step::Sample { size, .. } = step {
@@ -225,8 +253,11 @@ impl Compiler<'_> {
         }
         let scope = (self.shared.clone(), self.times.clone());
         let outer = (self.fields.take(), std::mem::replace(&mut self.row, Known::Data));
+        let documents = self.documents.take();
+        self.begin_with(&inner.database);
         let plan = self.plan(&inner.steps, &label.prefix)?;
 
+        self.documents = documents;
         (self.shared, self.times) = scope;
         let fields = std::mem::replace(&mut self.fields, outer.0);
         let row = std::mem::replace(&mut self.row, outer.1);
@@ -255,6 +286,43 @@ impl Compiler<'_> {
         Ok(())
     }
 
+    /// Notes that the results are the documents of a database or a file.
+    fn begin_with(&mut self, name: &str) {
+        let is_stored = !self.surroundings.files.contains(&name);
+        self.documents = is_stored.then(|| Documents { database: name.into(), set: Vec::new() });
+    }
+
+    /// The weights for the text scores of a lambda; null if it has none, or if they are missing.
+    fn statistics(&mut self, program: &Program) -> Result<Value> {
+        let scored = ScoredWords::of([program])?;
+        if scored.is_empty() {
+            return Ok(Value::Null);
+        }
+        let is_stored = |set: &[String], scored: &ScoredWords| {
+            let fields =
+                Program::compile(&scored.subject).ok().and_then(|it| only_fields_of(it.code()));
+            set.is_empty() || fields.is_some_and(|read| read.iter().all(|it| !set.contains(it)))
+        };
+        let documents = self.documents.as_ref();
+        let Some(documents) =
+            documents.filter(|it| scored.iter().all(|one| is_stored(&it.set, one)))
+        else {
+            return Err(refused(
+                "a text score needs texts as a database stores them; import a file first, and \
+                 compute the score before any step that makes other texts or results"
+                    .into(),
+            ));
+        };
+
+        let Some(weights) = self.surroundings.values.get(self.values) else {
+            let database = documents.database.clone();
+            self.missing.get_or_insert(Compiled::NeedsStatistics { database, scored });
+            return Ok(Value::Null);
+        };
+        self.values += 1;
+        Ok(weights.clone())
+    }
+
     fn check_source(&self, name: &str) -> Result<()> {
         if self.surroundings.files.contains(&name) { Ok(()) } else { validate_database_name(name) }
     }
@@ -267,6 +335,7 @@ impl Compiler<'_> {
             )));
         }
         self.fields.iter_mut().for_each(|(names, _)| names.push(name.to_owned()));
+        self.documents.iter_mut().for_each(|documents| documents.set.push(name.to_owned()));
         Ok(())
     }
 
@@ -295,8 +364,13 @@ impl Compiler<'_> {
         if self.lambdas > MAX_LAMBDAS {
             return Err(refused(format!("the pipeline has more than {MAX_LAMBDAS} lambdas")));
         }
-        let (own, shared) = (&lambda.parameters, self.shared.values()?);
-        let programs = self.surroundings.programs;
+        let (own, programs) = (&lambda.parameters, self.surroundings.programs);
+        if may_score(&lambda.text) {
+            let program = programs.bind(&lambda.text, own.values()?, self.shared.values()?)?;
+            let weights = self.statistics(&program)?;
+            self.shared.set_statistics(weights);
+        }
+        let shared = self.shared.values()?;
         let program = programs.bind(&lambda.text, own.values()?, shared)?;
         let names = shared.iter().map(|(name, _)| name);
         self.used.extend(names.filter(|name| program.uses(name) && !own.has(name)).cloned());

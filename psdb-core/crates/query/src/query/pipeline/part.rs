@@ -105,7 +105,7 @@ impl ShardPart {
         let asked = if self.has_index_order(source)? { self.asked() } else { filtered };
         // The client shows the steps above the one that finds the documents.
         let mut tree = explain(source, &asked)?;
-        while matches!(tree.step.as_str(), "limit" | "filter")
+        while matches!(tree.step.as_str(), "limit" | "sort" | "filter")
             && let Some(input) = tree.inputs.pop()
         {
             tree = input;
@@ -173,8 +173,11 @@ impl ShardPart {
     /// Whether the planner reads the documents in the order of the sort, through an index.
     fn has_index_order<S: Source>(&self, source: &S) -> Result<bool> {
         let asked = self.asked();
-        let may_have = asked.order.is_some() && self.hidden.is_empty();
-        Ok(may_have && matches!(choose(source, asked.plan_request())?.plan, Plan::InOrder { .. }))
+        if asked.order.is_none() || !self.hidden.is_empty() {
+            return Ok(false);
+        }
+        let chosen = choose(source, asked.plan_request())?;
+        Ok(chosen.ranking.is_some() || matches!(chosen.plan, Plan::InOrder { .. }))
     }
 
     /// The index on the only key, if all documents are only counted by that key.

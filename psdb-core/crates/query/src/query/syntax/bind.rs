@@ -7,7 +7,8 @@
 //! A field of an f-string cannot contain every text, because Python allows no backslash there. So
 //! `f"{name!r}"` becomes `(lambda name: f"{name!r}")(value)`.
 //!
-//! `now` and `datetime.now()` stand for the value of a hidden parameter ([`now`]).
+//! `now` and `datetime.now()` stand for the value of a hidden parameter ([`now`]). A text score
+//! uses another one, [`STATISTICS`], which never becomes a part of the tree.
 //!
 //! Invariants:
 //! 1. A value is a constant in the new tree. It never becomes a name or an operator.
@@ -22,6 +23,8 @@ use super::lexer::invalid;
 use super::now::{self, NOW};
 use super::slots::Slots;
 use crate::query::limits::{LIST_TEXT_BYTES, PARAMETER_BYTES, VALUE_BYTES};
+use crate::query::search::MODULE;
+use crate::query::search::bm25::STATISTICS;
 use crate::types::{Error, Result, Value};
 
 /// Returns the value that a name stands for, if there is one.
@@ -212,6 +215,13 @@ impl<'v> Binder<'_, 'v> {
 
     /// A call, with the present time in it if it is one such as `datetime.now()`.
     fn call(&mut self, function: Box<Node>, mut arguments: Vec<Argument>) -> Kind {
+        if let Kind::Attribute(target, name) = &function.kind
+            && matches!(name.as_str(), "bm25" | "relevance")
+            && matches!(&target.kind, Kind::Name(it) if it == MODULE && self.is_free(it))
+            && (self.values)(STATISTICS).is_some()
+        {
+            self.copies.insert(STATISTICS.to_owned(), 1);
+        }
         if let Kind::Attribute(target, name) = &function.kind
             && let Some(of_timestamp) = now::of_timestamp(name)
             && let Some(kind) = self.type_of_time(target)

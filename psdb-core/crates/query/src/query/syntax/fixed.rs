@@ -6,6 +6,7 @@
 //! d["age"] > n + 1  fixed: the compiler computes the sum
 //! timedelta(n)      fixed: the compiler computes it
 //! d["id"] in ids    fixed: the compiler builds a hash table
+//! search.bm25(t, q) fixed: the compiler analyses the words
 //! ```
 //! Invariant: putting a constant in place of an open parameter changes nothing else in the code,
 //! and causes no other error. A parameter that is fixed without need costs only time.
@@ -13,6 +14,7 @@
 use super::ast::{Comparator, Kind, Node};
 use super::now::NOW;
 use super::slots::Slots;
+use crate::query::search::MODULE;
 
 /// The names with which a call begins that the compiler may compute.
 const COMPUTED: [&str; 11] = [
@@ -53,7 +55,10 @@ impl Finder<'_> {
             node.kind,
             Kind::Unary(..) | Kind::Binary(..) | Kind::Compare(..) | Kind::Call(..)
         );
-        if matches!(node.kind, Kind::FString(_)) || is_operation && self.is_constant(node) {
+        if matches!(node.kind, Kind::FString(_))
+            || self.is_search(node)
+            || is_operation && self.is_constant(node)
+        {
             return self.fix(node);
         }
 
@@ -85,6 +90,13 @@ impl Finder<'_> {
             _ => {}
         }
         node.visit_parts(&mut |part| self.search(part));
+    }
+
+    /// Whether `node` calls a function of the module `search`.
+    fn is_search(&self, node: &Node) -> bool {
+        let Kind::Call(function, _) = &node.kind else { return false };
+        let Kind::Attribute(target, _) = &function.kind else { return false };
+        matches!(&target.kind, Kind::Name(name) if name == MODULE) && self.slot_of(target).is_none()
     }
 
     fn compared(&mut self, left: &mut Node, comparator: Comparator, right: &mut Node) {

@@ -80,6 +80,7 @@ fn shown(code: &Code) -> String {
                 arguments(&call.arguments)
             )
         }
+        Code::Search(call) => format!("(search {})", shown(&call.subject)),
         Code::Get(parts) => {
             let Get { target, key, default } = &**parts;
             let key = match key {

@@ -206,7 +206,7 @@ fn planned(statistics: &ScriptedStatistics, command: &str) -> String {
 fn ranges_of(plan: &Plan) -> Vec<&[KeyRange]> {
     fn of_access(access: &Access) -> Vec<&[KeyRange]> {
         match access {
-            Access::Nothing(_) => Vec::new(),
+            Access::Nothing(_) | Access::Words(_) => Vec::new(),
             Access::Index(ranges) => vec![&ranges.ranges],
             Access::Either(parts) | Access::Both(parts) => {
                 parts.iter().flat_map(of_access).collect()

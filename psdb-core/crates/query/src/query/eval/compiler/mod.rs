@@ -9,6 +9,7 @@
 
 mod modules;
 mod names;
+mod search;
 
 use num_traits::ToPrimitive;
 
@@ -343,6 +344,11 @@ impl<'t> Compiler<'t> {
     }
 
     fn call(&mut self, function: &Node, given: &[ast::Argument], column: u32) -> Result<Code> {
+        if let Kind::Attribute(target, name) = &function.kind
+            && self.is_search(target)
+        {
+            return self.search(name, given, target.column);
+        }
         let arguments = self.arguments(given)?;
 
         if matches!(&function.kind, Kind::Name(name) if name == "now" && !self.is_bound(name)) {
@@ -404,6 +410,9 @@ impl<'t> Compiler<'t> {
     }
 
     fn attribute(&mut self, target: &Node, name: &str, column: u32) -> Result<Code> {
+        if self.is_search(target) {
+            return Err(search::not_called(name, column));
+        }
         if let Some(module) = self.module_name(target) {
             return modules::member(module, name, self.is_bound("datetime"), column);
         }

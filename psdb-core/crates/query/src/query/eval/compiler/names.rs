@@ -106,6 +106,9 @@ pub(super) fn unknown_name(name: &str, parameter: &str, column: u32) -> Error {
         "zoneinfo" | "pytz" | "gettz" => "write ZoneInfo(\"Europe/Paris\")".to_owned(),
         "dateutil" => "write relativedelta(months=1) or ZoneInfo(\"Europe/Paris\")".to_owned(),
         "math" | "re" => format!("{name} is a module; write the name of a function after it"),
+        "search" => format!(
+            "write search.matches(...) for the function, or {parameter}[\"search\"] for a field"
+        ),
         "UTC" => "write timezone.utc".to_owned(),
         _ if Builtin::named(&format!("math.{name}")).is_some() => {
             format!("write math.{name} for the function, or {parameter}[\"{name}\"] for a field")
