@@ -11,6 +11,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use super::search::OpenIndex;
 use crate::codec::entry::IndexedFields;
 use crate::codec::{EncodedDocument, ObjectRef};
 use crate::types::{DocumentId, IndexName, Result};
@@ -199,8 +200,17 @@ pub trait Source: Send + 'static {
         Vec::new()
     }
 
-    /// All indexes, complete or not.
+    /// All indexes that have an order, complete or not.
     fn indexes(&self) -> Arc<[SourceIndex]>;
+
+    /// The search indexes that are complete.
+    ///
+    /// # Errors
+    ///
+    /// The errors of reading the source.
+    fn search_indexes(&self) -> Result<Vec<OpenIndex>> {
+        Ok(Vec::new())
+    }
 
     /// How many documents there are.
     fn count(&self) -> u64;

@@ -17,7 +17,9 @@ use crate::codec::EncodedDocument;
 use crate::codec::key::MISSING;
 use crate::query::plan::ranges::{IndexRanges, KeyRange};
 use crate::query::plan::spans::after;
+use crate::query::plan::words::{WordsAccess, WordsCondition};
 use crate::query::plan::{Access, ChosenPlan, Plan};
+use crate::query::search::text_reader::TextReader;
 use crate::query::source::{Direction, Source};
 use crate::query::{Meter, Program};
 use crate::types::Result;
@@ -26,6 +28,26 @@ use crate::types::Result;
 const SAMPLED_ENTRIES: usize = 256;
 /// How many entries of one value are visited. If there are more, the index counts them.
 const MAX_VISITED_PER_VALUE: u64 = 32;
+
+/// As [`count`], for a filter that is only `search.matches`.
+fn count_matches<S: Source>(
+    source: &S,
+    WordsAccess { index, query }: &WordsAccess,
+    (filter, skipped): (&Program, &mut Skipped),
+    meter: &Meter,
+) -> Result<Option<u64>> {
+    if query.needs_texts() {
+        return Ok(None);
+    }
+    let mut count = TextReader::new(index, meter).count(query)?;
+    index.visit_unindexed(meter, &mut |id| {
+        if let Some(document) = source.document(id)? {
+            count += u64::from(skipped.matches(Some(filter), &document, meter)?);
+        }
+        Ok(())
+    })?;
+    Ok(Some(count))
+}
 
 /// How many documents match. Returns `None` if the keys are not enough to count them.
 ///
@@ -42,6 +64,9 @@ pub(crate) fn count<S: Source>(
     let ranges = match &chosen.plan {
         Plan::Find(Access::Nothing(_)) => return Ok(Some(0)),
         Plan::Find(Access::Index(ranges)) if chosen.is_complete && !ranges.may_repeat => ranges,
+        Plan::Find(Access::Words(words)) if WordsCondition::of(filter.code()).is_some() => {
+            return count_matches(source, words, (filter, skipped), meter);
+        }
         _ => return Ok(None),
     };
 

@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 use crate::query::Meter;
 use crate::query::plan::ranges::KeyRange;
 use crate::query::plan::{Access, ChosenPlan, Plan};
+use crate::query::search::text_reader::TextReader;
 use crate::query::source::{Direction, Documents, Entry, Source};
 use crate::types::{DocumentId, Error, Result};
 
@@ -44,6 +45,12 @@ pub(crate) fn ids<S: Source>(
                 let ascending = Direction::Ascending;
                 source.visit_entries(&ranges.name, range.bounds(), ascending, &mut take)?;
             }
+        }
+        Access::Words(words) => {
+            TextReader::new(&words.index, meter).visit_ids(&words.query, &mut |id| {
+                ids.push(DocumentId::from(id));
+                meter.hold(ID_OVERHEAD + id.len() as u64)
+            })?;
         }
         Access::Either(parts) => {
             for part in parts {

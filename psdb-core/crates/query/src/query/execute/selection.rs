@@ -14,9 +14,9 @@
 use super::executor::Skipped;
 use super::id_stream::IdStream;
 use crate::codec::EncodedDocument;
-use crate::query::plan::Plan;
 use crate::query::plan::planner::{PlanRequest, choose};
-use crate::query::source::Source;
+use crate::query::plan::{ChosenPlan, Plan};
+use crate::query::source::{Documents, Source};
 use crate::query::{Meter, Program};
 use crate::types::{DocumentId, Result};
 
@@ -81,8 +81,19 @@ pub fn candidates<'a, S: Source>(
         source,
         PlanRequest { filter: Some(filter), meter: Some(meter), ..PlanRequest::default() },
     )?;
+    in_id_order(source, chosen, after, meter)
+}
+
+/// The documents of a plan after an id, in the order of their ids.
+pub(super) fn in_id_order<'a, S: Source>(
+    source: &'a S,
+    chosen: ChosenPlan,
+    after: Option<&DocumentId>,
+    meter: &'a Meter,
+) -> Result<Documents<'a>> {
     let Plan::Find(access) = &chosen.plan else { return Ok(source.documents(after)) };
 
+    let read = |id: &DocumentId| source.document(id.as_str());
     let mut stream = IdStream::new(source, access, chosen.known_ids, after, meter)?;
     let ids = std::iter::from_fn(move || stream.next(source, meter).transpose());
     Ok(Box::new(ids.filter_map(move |id| id.and_then(|id| read(&id)).transpose())))

@@ -174,6 +174,12 @@ impl TopK {
         !self.is_full() || key.zip(worst).is_some_and(|(key, worst)| key.total_cmp(worst) == before)
     }
 
+    /// Whether a result with this key and id would be among the first.
+    pub(crate) fn has_room_at(&self, key: &Value, id: &str) -> bool {
+        let is_later = |worst: &RankedResult| worst.cmp_place(Some(key), || id).is_gt();
+        !self.is_full() || self.kept.worst().is_some_and(is_later)
+    }
+
     /// The first K of the results of both.
     pub(crate) fn joined(mut self, other: TopK) -> Result<TopK> {
         let results = match other.kept {

@@ -28,7 +28,7 @@ impl Asked<'_> {
         if self.filter.is_none() && self.order.is_none() && self.select.is_none() {
             return Ok(());
         }
-        if has_narrowing_index(source, self.plan_request()) {
+        if has_narrowing_index(source, self.plan_request())? {
             return Ok(());
         }
 

@@ -17,14 +17,17 @@ pub(super) mod remaining_filter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use bytes::Bytes;
+
 use super::execute::executor::Execution;
-use super::plan::planner::{PlanRequest, choose, suggest_index};
+use super::plan::planner::{PlanRequest, choose, suggest_index, suggest_search_index};
 use super::plan::{ChosenPlan, Plan};
+use super::search::{LookAtStored, OpenIndex, StoredEntries};
 use super::source::{Direction, Documents, Estimate, Ids, LookAtEntry, Source, SourceIndex};
 use super::{Meter, PlanTree, Program};
 use crate::codec::EncodedDocument;
 use crate::env::Env;
-use crate::types::{DocumentId, IndexName, Result, Value, counted};
+use crate::types::{DocumentId, Error, IndexName, Result, Value, counted};
 use remaining_filter::residual;
 
 /// A query that is to be explained.
@@ -65,7 +68,7 @@ impl<'q> Asked<'q> {
 pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
     let query = &query.with_constants();
     let chosen = choose(source, query.plan_request())?;
-    Ok(steps(query, &chosen, chosen_step(source, query, &chosen)))
+    Ok(steps(query, &chosen, chosen_step(source, query, &chosen)?))
 }
 
 /// Runs a query to its end, and returns its steps with the number of entries and documents that
@@ -122,7 +125,7 @@ pub fn analyze_spilling<S: Source>(
         chosen = ChosenPlan { plan: plan.clone(), ..ChosenPlan::default() };
         chosen.documents = execution.source().count();
     }
-    let step = chosen_step(execution.source(), query, &chosen);
+    let step = chosen_step(execution.source(), query, &chosen)?;
 
     // Add the counts to the step that found the documents.
     let number = |number: u64| Value::Int(i128::from(number));
@@ -144,14 +147,20 @@ const PAGE_RESULTS: usize = 1_000;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The step that finds the documents.
-fn chosen_step<S: Source>(source: &S, query: &Asked<'_>, chosen: &ChosenPlan) -> PlanTree {
+fn chosen_step<S: Source>(source: &S, query: &Asked<'_>, chosen: &ChosenPlan) -> Result<PlanTree> {
+    if let Some(ranking) = &chosen.ranking {
+        return Ok(ranking.tree());
+    }
     let mut step = chosen.plan.tree();
     if chosen.by_choice {
         step.text = format!("{}: the indexes there are would save too little", step.text);
         step = step.fact("by_choice", Value::Bool(true));
     }
 
-    if matches!(chosen.plan, Plan::Scan)
+    if let Some(advice) = suggest_search_index(query.plan_request(), &source.search_indexes()?) {
+        step.text = format!("{}; {advice}", step.text);
+        step = step.fact("advice", Value::String(advice));
+    } else if matches!(chosen.plan, Plan::Scan)
         && let Some(field) = suggest_index(query.plan_request(), &source.indexes())
     {
         let argument = field.to_argument();
@@ -163,7 +172,7 @@ fn chosen_step<S: Source>(source: &S, query: &Asked<'_>, chosen: &ChosenPlan) ->
         step = step.fact("advised_field", Value::String(field.to_string()));
     }
 
-    step.fact("estimated_documents", Value::Int(i128::from(chosen.documents)))
+    Ok(step.fact("estimated_documents", Value::Int(i128::from(chosen.documents))))
 }
 
 /// Adds the steps that run on the documents of the step `found`.
@@ -177,7 +186,8 @@ fn steps(query: &Asked<'_>, chosen: &ChosenPlan, found: PlanTree) -> PlanTree {
     let text = |text: &str| Value::String(text.to_owned());
 
     if let Some(filter) = query.filter {
-        let left = residual(filter, &chosen.plan);
+        let left =
+            residual(filter, if chosen.ranking.is_some() { &Plan::Scan } else { &chosen.plan });
         let step = match &left {
             Some(left) => PlanTree::new("filter", format!("filter {left}")),
             None => PlanTree::new("filter", "filter: decided by the index"),
@@ -278,12 +288,58 @@ impl<S: Source> Source for CountingSource<S> {
         self.source.indexes()
     }
 
+    fn search_indexes(&self) -> Result<Vec<OpenIndex>> {
+        let counting = |OpenIndex { index, entries }| {
+            let entries = CountingSource { source: entries, read: self.read.clone() };
+            OpenIndex { index, entries: Arc::new(entries) }
+        };
+        Ok(self.source.search_indexes()?.into_iter().map(counting).collect())
+    }
+
     fn count(&self) -> u64 {
         self.source.count()
     }
 
     fn bytes(&self) -> u64 {
         self.source.bytes()
+    }
+}
+
+impl StoredEntries for CountingSource<Arc<dyn StoredEntries>> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.read.count(ENTRIES);
+        self.source.get(key)
+    }
+
+    fn visit(
+        &self,
+        bounds: (&[u8], &[u8]),
+        direction: Direction,
+        look: &mut LookAtStored<'_>,
+    ) -> Result<()> {
+        self.source.visit(bounds, direction, &mut |key, value| {
+            self.read.count(ENTRIES);
+            look(key, value)
+        })
+    }
+
+    fn visit_all(
+        &self,
+        bounds: (&[u8], &[u8]),
+        look: &mut dyn FnMut(&[(&[u8], &[u8])]) -> Result<()>,
+    ) -> Result<()> {
+        self.source.visit_all(bounds, &mut |entries| {
+            self.read.0[ENTRIES].fetch_add(entries.len() as u64, Ordering::Relaxed);
+            look(entries)
+        })
+    }
+
+    fn divide(&self, parts: usize) -> Result<Vec<Vec<u8>>> {
+        self.source.divide(parts)
+    }
+
+    fn damaged(&self, key: &[u8]) -> Error {
+        self.source.damaged(key)
     }
 }
 

@@ -40,7 +40,7 @@ fn decided_by(access: &Access) -> Vec<Arc<str>> {
     match access {
         Access::Index(ranges) if ranges.is_exact() && !ranges.cut => ranges.conditions.clone(),
         Access::Both(parts) => parts.iter().flat_map(decided_by).collect(),
-        Access::Index(_) | Access::Nothing(_) | Access::Either(_) => Vec::new(),
+        Access::Index(_) | Access::Words(_) | Access::Nothing(_) | Access::Either(_) => Vec::new(),
     }
 }
 
@@ -60,7 +60,7 @@ fn undecided(filter: &Program, decided: &[Arc<str>]) -> Vec<bool> {
         let own = conditions.by_ref().take(alone.conditions().len());
         let undecided = own.filter(|condition| match condition {
             Condition::Field(field) => !decided.iter().any(|text| Arc::ptr_eq(text, &field.text)),
-            Condition::All(_) | Condition::Any(_) => true,
+            Condition::Words(_) | Condition::All(_) | Condition::Any(_) => true,
         });
         // `count` takes all conditions of this operand, so that the next operand begins with its
         // own.

@@ -17,6 +17,8 @@ use std::sync::Arc;
 use super::condition::{Condition, FieldCondition};
 use super::ranges::{FieldValues, IndexRanges};
 use super::spans::Spans;
+use super::words::WordsCondition;
+use crate::query::search::OpenIndex;
 use crate::query::source::SourceIndex;
 use crate::types::FieldPath;
 
@@ -34,6 +36,8 @@ pub(crate) struct AccessPaths {
     pub(crate) unions: Vec<Vec<AccessPaths>>,
     /// Paths through one index.
     pub(crate) indexes: Vec<IndexPath>,
+    /// Conditions that are a path if their text has an index.
+    pub(crate) words: Vec<WordsCondition>,
 }
 
 /// An access path through one index.
@@ -85,6 +89,9 @@ impl AccessPaths {
         // An `or` needs a path for each of its parts.
         let mut paths = AccessPaths::default();
         for condition in conditions {
+            if let Condition::Words(words) = condition {
+                paths.words.push(words.clone());
+            }
             let Condition::Any(parts) = condition else { continue };
             let of_part = |part| AccessPaths::counting(part, indexes, combined_bytes);
             let parts: Vec<_> = parts.iter().map(of_part).collect();
@@ -119,7 +126,18 @@ impl AccessPaths {
 
     /// Whether there are no paths.
     pub(crate) fn is_empty(&self) -> bool {
-        self.nothing.is_none() && self.unions.is_empty() && self.indexes.is_empty()
+        self.nothing.is_none()
+            && self.unions.is_empty()
+            && self.indexes.is_empty()
+            && self.words.is_empty()
+    }
+
+    /// Whether there is a path in a source with these search indexes.
+    pub(crate) fn exists(&self, search: &[OpenIndex]) -> bool {
+        self.nothing.is_some()
+            || !self.indexes.is_empty()
+            || self.words.iter().any(|words| words.access(search).is_some())
+            || self.unions.iter().any(|parts| parts.iter().all(|part| part.exists(search)))
     }
 }
 

@@ -28,6 +28,7 @@ use super::elements;
 use super::field::{Field, Fields, Indexed, Missing};
 use super::instants::{Instants, constant_time, time_read_by};
 use super::spans::Spans;
+use super::words::WordsCondition;
 use crate::query::eval::code::{Code, Container, Element};
 use crate::query::eval::datetime::time::Time;
 use crate::query::eval::object::repr::quoted;
@@ -39,6 +40,7 @@ use crate::types::{FieldPath, Value};
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Condition {
     Field(FieldCondition),
+    Words(WordsCondition),
     All(Vec<Condition>),
     Any(Vec<Condition>),
 }
@@ -93,6 +95,7 @@ pub(crate) enum Shape {
         slot: usize,
         text: Arc<str>,
     },
+    Words(WordsCondition),
     All(Vec<Shape>),
     Any(Vec<Shape>),
 }
@@ -139,6 +142,8 @@ impl Shape {
         let of = |code| Shape::of_fields(code, indexed, fields);
         match code {
             Code::Call(_) => elements::shape_of(code, indexed?, fields),
+            // Within `any`, a text may be a variable, which no index has.
+            Code::Search(_) => indexed.and(WordsCondition::of(code)).map(Shape::Words),
             Code::And(operands) => Some(Shape::All(operands.iter().map(of).collect())),
             Code::Or(operands) => Some(Shape::Any(operands.iter().map(of).collect())),
             Code::Compare(first, rest) => {
@@ -219,6 +224,10 @@ impl Shape {
                 let value = values.get(*slot).filter(|value| has_key(value))?;
                 field.clone().tested(*test, value, text.clone()).map(KnownCondition::from)
             }
+            Shape::Words(words) => Some(KnownCondition {
+                condition: Condition::Words(words.clone()),
+                is_complete: false,
+            }),
             Shape::All(parts) => match &parts[..] {
                 [only] => only.with(values),
                 parts => all(parts.iter().map(|part| part.with(values))),

@@ -11,7 +11,9 @@ pub(super) mod instants;
 pub(super) mod planner;
 pub(super) mod point;
 pub(super) mod ranges;
+pub(super) mod ranking;
 pub(super) mod spans;
+pub(super) mod words;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,6 +21,8 @@ use std::sync::Arc;
 use super::PlanTree;
 use crate::types::{DocumentId, Value};
 use ranges::IndexRanges;
+use ranking::Ranking;
+use words::WordsAccess;
 
 /// How documents are found. The whole filter runs on every document that the plan yields, unless
 /// the keys alone are certain.
@@ -45,6 +49,8 @@ pub(super) enum Access {
     Nothing(String),
     /// The documents that have an entry in these ranges.
     Index(Arc<IndexRanges>),
+    /// The documents that have some words.
+    Words(WordsAccess),
     /// The documents of any of these: a union.
     Either(Vec<Access>),
     /// The documents of all of these: an intersection.
@@ -52,7 +58,7 @@ pub(super) enum Access {
 }
 
 /// A plan and its expected cost.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ChosenPlan {
     pub(super) plan: Plan,
     /// How many documents the plan is expected to read.
@@ -68,6 +74,8 @@ pub(super) struct ChosenPlan {
     /// Whether this is a scan although an index could be used, because the index would not save
     /// enough.
     pub(super) by_choice: bool,
+    /// Search indexes that find the first results of a sort. Then `plan` runs only if they fail to.
+    pub(super) ranking: Option<Arc<Ranking>>,
 }
 
 impl fmt::Display for IndexRanges {
@@ -81,6 +89,15 @@ impl fmt::Display for IndexRanges {
 }
 
 impl Access {
+    /// Whether it reads a text index.
+    fn has_words(&self) -> bool {
+        match self {
+            Access::Nothing(_) | Access::Index(_) => false,
+            Access::Words(_) => true,
+            Access::Either(parts) | Access::Both(parts) => parts.iter().any(Access::has_words),
+        }
+    }
+
     /// This access as a step of the plan that a user sees.
     pub(super) fn tree(&self) -> PlanTree {
         match self {
@@ -88,6 +105,7 @@ impl Access {
                 PlanTree::new("nothing", format!("no documents: {why} exclude each other"))
             }
             Access::Index(ranges) => index_tree("index", ranges, ""),
+            Access::Words(words) => words.tree(),
             Access::Either(parts) => PlanTree::new("union", "documents of any of these")
                 .over(parts.iter().map(Access::tree)),
             Access::Both(parts) => PlanTree::new("intersection", "documents of all of these")

@@ -6,6 +6,7 @@
 //! a and b and c       the best index; intersected with the next best ones, if that pays
 //! a or b              an index for each, and the union; a scan if one has no index
 //! sort by f limit n   the index on f in its order, if that finds the first n sooner than sorting
+//! sort by a score     the best candidates of search indexes (`ranking`), if it has a limit
 //! sort by f           the index on f in its order, if the results are too large to be sorted
 //! ```
 //! A tree estimates how many entries a range has. Costs are in tenths of the cost of reading one
@@ -26,9 +27,12 @@ use super::condition::{Condition, KnownCondition};
 use super::index_order::IndexOrder;
 use super::instants::tightened;
 use super::ranges::IndexRanges;
+use super::ranking::{self, Ranking, Sum};
 use super::{Access, ChosenPlan, Plan};
 use crate::query::execute::index_scan::sort_ids;
 use crate::query::execute::top_k::RESULT_BYTES;
+use crate::query::search::OpenIndex;
+use crate::query::search::text_reader::TextReader;
 use crate::query::source::{Estimate, Source, SourceIndex};
 use crate::query::{Meter, Program};
 use crate::sorted::Sort as _;
@@ -42,6 +46,10 @@ const FETCH_COST: u64 = 25;
 const ENTRY_COST: u64 = 3;
 /// If nothing is known about a filter, one document in this many is expected to match.
 const DOCUMENTS_PER_MATCH: u64 = 4;
+/// A ranking first finds the ids of the filter if at most one document in this many matches.
+const DOCUMENTS_PER_RANKED_ID: u64 = 8;
+/// The most ids that it finds so.
+const MAX_RANKED_IDS: u64 = 50_000;
 /// The most indexes that are intersected.
 const MAX_INTERSECTED_INDEXES: usize = 3;
 
@@ -76,6 +84,11 @@ pub(crate) trait Statistics {
     fn tightened(&self, ranges: &IndexRanges, _meter: &Meter) -> Result<IndexRanges> {
         Ok(ranges.clone())
     }
+
+    /// See [`Source::search_indexes`].
+    fn searchable(&self) -> Result<Vec<OpenIndex>> {
+        Ok(Vec::new())
+    }
 }
 
 impl<S: Source> Statistics for S {
@@ -93,6 +106,10 @@ impl<S: Source> Statistics for S {
 
     fn tightened(&self, ranges: &IndexRanges, meter: &Meter) -> Result<IndexRanges> {
         tightened(self, ranges, meter)
+    }
+
+    fn searchable(&self) -> Result<Vec<OpenIndex>> {
+        self.search_indexes()
     }
 }
 
@@ -137,18 +154,46 @@ pub(crate) fn index_on_key<S: Source>(source: &S, key: &Program) -> Option<Index
 }
 
 /// Whether an index reduces the documents to read, even if it costs more than a scan.
-pub(crate) fn has_narrowing_index<S: Source>(source: &S, request: PlanRequest<'_>) -> bool {
+pub(crate) fn has_narrowing_index<S: Source>(source: &S, request: PlanRequest<'_>) -> Result<bool> {
     if request.strict {
-        return false;
+        return Ok(false);
     }
-    let indexes = source.indexes();
+    let (indexes, search) = (source.indexes(), source.search_indexes()?);
     let paths = request.filter.and_then(|filter| filter.access_paths(&indexes));
-    if paths.is_some_and(|paths| !paths.is_empty()) {
-        return true;
+    if paths.is_some_and(|paths| paths.exists(&search)) || ranking_of(request, source)?.is_some() {
+        return Ok(true);
     }
 
-    let (Some((key, _)), Some(_)) = (request.order, request.limit) else { return false };
-    !key.orders(request.filter, &indexes).is_empty()
+    let (Some((key, _)), Some(_)) = (request.order, request.limit) else { return Ok(false) };
+    Ok(!key.orders(request.filter, &indexes).is_empty())
+}
+
+/// The ranking of a query whose sort is served by search indexes.
+fn ranking_of(request: PlanRequest<'_>, statistics: &impl Statistics) -> Result<Option<Ranking>> {
+    let Some(sum) = sum_of(request) else { return Ok(None) };
+    Ok(sum.ranking(request.filter, &statistics.searchable()?))
+}
+
+fn sum_of(request: PlanRequest<'_>) -> Option<Sum<'_>> {
+    request
+        .limit
+        .filter(|limit| *limit <= ranking::MAX_RESULTS)
+        .and(request.order)
+        .and_then(Sum::of)
+}
+
+/// A sentence about the search index that would help a query.
+pub(crate) fn suggest_search_index(
+    request: PlanRequest<'_>,
+    indexes: &[OpenIndex],
+) -> Option<String> {
+    let known = request.filter.and_then(Program::known_condition);
+    let of_filter =
+        known.map_or(&[][..], KnownCondition::conditions).iter().find_map(|it| match it {
+            Condition::Words(words) if words.access(indexes).is_none() => Some(words.advice()),
+            _ => None,
+        });
+    of_filter.or_else(|| sum_of(request)?.advice(indexes)).filter(|_| !request.strict)
 }
 
 /// A possible way to find the documents, with its estimates.
@@ -177,7 +222,7 @@ impl Candidate {
             Access::Index(ranges) => {
                 self.is_complete && ranges.is_exact() && !ranges.cut && !ranges.may_repeat
             }
-            Access::Either(_) | Access::Both(_) => false,
+            Access::Words(_) | Access::Either(_) | Access::Both(_) => false,
         }
     }
 }
@@ -228,6 +273,17 @@ pub(crate) fn plan(
 
     let scanned = scanned(matches, request.limit.filter(|_| request.order.is_none()), all);
 
+    // Approximate results must not depend on estimates, which differ between replicas.
+    let is_worth = |ranking: &Ranking| {
+        ranking.candidates.is_some() || candidate.is_none() || request.limit < Some(matches)
+    };
+    let ranking = ranking_of(request, statistics)?.filter(is_worth).map(|mut ranking| {
+        let is_few = matches <= (all / DOCUMENTS_PER_RANKED_ID).min(MAX_RANKED_IDS);
+        let access = candidate.as_ref().map(|candidate| &candidate.access);
+        ranking.among = access.filter(|access| is_few && !ranking.applies(access)).cloned();
+        Arc::new(ranking)
+    });
+
     // Compare the scan, the indexes and the order of an index.
     let mut best = scan(scanned, candidate.is_some());
     let in_order = planner.index_order_plan(request, indexes, candidate.as_ref(), matches)?;
@@ -242,7 +298,8 @@ pub(crate) fn plan(
         };
         let cost = if request.count_only && documents == 0 { 0 } else { candidate.cost() };
         // An index is preferred to a scan with the same cost, for example in an empty database.
-        if cost <= best.0 {
+        // A scan for words analyses every text, which costs far more than reading it.
+        if cost <= best.0 || candidate.access.has_words() {
             let plan = Plan::Find(candidate.access);
             let known_ids = candidate.ids;
             let others = ChosenPlan::default();
@@ -268,7 +325,7 @@ pub(crate) fn plan(
             return Ok(ChosenPlan { plan, documents, is_large: true, ..ChosenPlan::default() });
         }
     }
-    Ok(best.1)
+    Ok(ChosenPlan { ranking, ..best.1 })
 }
 
 /// How many of `all` documents a scan reads. It ends when it has `limit` of its `matches`.
@@ -311,9 +368,9 @@ pub(crate) fn suggest_index(
             }
             Condition::Any(parts) => fields.extend(parts.iter().find_map(|part| match part {
                 Condition::Field(field) => Some((true, &field.path)),
-                Condition::All(_) | Condition::Any(_) => None,
+                Condition::Words(_) | Condition::All(_) | Condition::Any(_) => None,
             })),
-            Condition::All(_) => {}
+            Condition::Words(_) | Condition::All(_) => {}
         }
     }
 
@@ -369,6 +426,21 @@ impl<S: Statistics> Planner<'_, S> {
                 documents: entries,
                 is_complete: *is_complete,
                 ids,
+            });
+        }
+
+        for words in &paths.words {
+            let Some(access) = words.access(&self.statistics.searchable()?) else { continue };
+            let meter = Meter::default();
+            let reader = TextReader::new(&access.index, self.meter.unwrap_or(&meter));
+            let entries = reader.estimate(&access.query)?;
+            let (access, documents) = (Access::Words(access), entries);
+            candidates.push(Candidate {
+                access,
+                entries,
+                documents,
+                is_complete: false,
+                ids: None,
             });
         }
 

@@ -5,6 +5,7 @@
 //! no order, index    takes ids from the indexes, in `_id` order; each page reads the next ones
 //! order, index       reads in the order of the index until there are enough (`index_order_scan`)
 //! order, too large   reads in the order of an index, page by page (`ordered_ids`)
+//! order, search      reads the best candidates of search indexes (`ranked`)
 //! order              finds every match with its key; sorts them, or keeps the first K (`top_k`)
 //! order, many        finds every match, and sorts them on disk if necessary (`spilled`)
 //! count              uses the keys alone where they are certain (`index_only`)
@@ -24,6 +25,7 @@
 //!
 //! **See also:** `client`, which merges the results of several shards.
 
+mod ranked;
 mod scan;
 
 use std::collections::VecDeque;
@@ -117,7 +119,8 @@ pub struct Execution<S: Source> {
     skipped: Skipped,
     meter: Meter,
     state: State,
-    /// The plan that took the place of the chosen one, whose results needed too much memory.
+    /// The plan that took the place of the chosen one, which needed too much memory or
+    /// read too many documents.
     second_plan: Option<Plan>,
     /// Has the temporary files. Without it, a sort that outgrows its memory is refused.
     env: Option<Env>,
@@ -444,6 +447,17 @@ impl<S: Source> Execution<S> {
     /// order instead. Without such an index they spill.
     fn begin(&mut self) -> Result<State> {
         let chosen = choose(&self.source, self.plan_request())?;
+        if let Some(ranking) = &chosen.ranking {
+            match self.first_ranked(ranking, &chosen) {
+                Ok(Some(found)) => return Ok(State::Ready(found)),
+                // Another plan may need less memory. It meets any other limit again.
+                Ok(None) => {}
+                Err(Error::QueryLimit { .. }) if self.meter.may_scan() => {}
+                Err(error) => return Err(error),
+            }
+            self.meter.set_kept(0);
+            self.second_plan = Some(chosen.plan.clone());
+        }
         self.meter.expect(chosen.documents)?;
 
         let is_top_k = self.remaining <= MAX_TOP_RESULTS;
