@@ -62,6 +62,9 @@ impl Core {
         if definitions.iter().flat_map(|it| &it.fields).any(|text| may_need_months(text)) {
             self.require(Feature::Months, timeout).await?;
         }
+        if definitions.iter().any(IndexDefinition::needs_search) {
+            self.require(Feature::Search, timeout).await?;
+        }
         let (id, command) = self.command_for(metadata, request)?;
         let response = self.propose_once(sender.write(id), &command, timeout).await?;
         let Response::Database(database) = response else {

@@ -48,13 +48,15 @@ impl Metadata {
         let record = self.named(name)?;
         check_changeable(name, record.info.state)?;
         let known: Vec<_> = record.info.indexes.iter().filter(|known| known.is_listed()).collect();
-        let same = known.iter().find(|it| it.name == index.name || it.key_fields() == index.fields);
+        let same =
+            known.iter().find(|it| it.name == index.name || it.ordinary().fields == index.fields);
         if let Some(same) = same.map(|same| same.ordinary()) {
             // An equal index exists already, so this may be a retry.
             return if same == index {
                 Ok(Response::Database(record.info))
             } else {
-                Err(Error::IndexExists { name: same.name.to_string(), fields: same.fields })
+                let fields = same.key_fields().to_vec();
+                Err(Error::IndexExists { name: same.name.to_string(), fields })
             };
         }
 

@@ -587,9 +587,9 @@ impl ShardRequest {
             ShardRequest::Get { database, .. } | ShardRequest::GetFirst { database, .. } => {
                 (Operation::Get, database)
             }
-            ShardRequest::Query { database, .. } | ShardRequest::Select { database, .. } => {
-                (Operation::Query, database)
-            }
+            ShardRequest::Query { database, .. }
+            | ShardRequest::Select { database, .. }
+            | ShardRequest::CountWords { database, .. } => (Operation::Query, database),
             // The worker only reads, and only from this database, whatever the lookups say.
             ShardRequest::Lookups(lookups) | ShardRequest::ReplicaLookups(lookups) => {
                 (Operation::Query, &lookups.database)

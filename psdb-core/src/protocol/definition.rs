@@ -1,11 +1,11 @@
-//! What can be defined for a database: indexes, unique indexes, rules, expiry, the feed, and the
-//! mark of a migration.
+//! What can be defined for a database: indexes, unique indexes, search indexes, rules, expiry, the
+//! feed, and the mark of a migration.
 //!
 //! All take one way: through the masters to the shards, with one version, and into checkpoints and
 //! backups. On that way each is an [`IndexDefinition`], because the released messages have that
 //! type. [`IndexDefinition::meaning`] reads it, and `into` writes it.
 //!
-//! Invariant: the entries of an index depend only on its name, its paths and its unit.
+//! Invariant: the entries of an index depend only on its name, its paths, and its kind or unit.
 //!
 //! **See also:** `previous::definitions` for the translation, and `client::admin::redefine` for the
 //! steps that set a constraint.
@@ -14,6 +14,7 @@ use super::previous::definitions::without_marks;
 use super::{FeedSettings, IndexDefinition, IndexStatus, MigrationMark};
 use crate::codec::RESERVED_FIELDS;
 use crate::query::Predicate;
+use crate::query::search::{self, SearchKind};
 use crate::query::time_field::TimeUnit;
 use crate::types::{Error, FieldPath, Limits, Result, validate_defined_path, validate_rule_name};
 
@@ -37,6 +38,15 @@ pub enum Definition<'a> {
         condition: Option<&'a str>,
         /// Whether it is still being set.
         pending: Option<Pending>,
+    },
+    /// A text index or a vector index.
+    Search {
+        /// Its name within the database.
+        name: &'a str,
+        /// The path of its texts or vectors.
+        field: &'a str,
+        /// What it has of them.
+        kind: SearchKind,
     },
     /// A check constraint.
     Rule {
@@ -93,9 +103,9 @@ impl<'a> Definition<'a> {
     /// What tells it from the others of its database.
     pub fn name(self) -> DefinitionName<'a> {
         match self {
-            Definition::Index { name, .. } | Definition::Unique { name, .. } => {
-                DefinitionName::Index(name)
-            }
+            Definition::Index { name, .. }
+            | Definition::Unique { name, .. }
+            | Definition::Search { name, .. } => DefinitionName::Index(name),
             Definition::Rule { name, pending: None, .. } => DefinitionName::Rule(name),
             Definition::Rule { name, .. } => DefinitionName::PendingRule(name),
             Definition::Expiry { .. } => DefinitionName::Expiry,
@@ -109,6 +119,7 @@ impl<'a> Definition<'a> {
         match self {
             Definition::Unique { pending, .. } | Definition::Rule { pending, .. } => pending,
             Definition::Index { .. }
+            | Definition::Search { .. }
             | Definition::Expiry { .. }
             | Definition::Feed(_)
             | Definition::Migration(_) => None,
@@ -144,18 +155,52 @@ impl IndexDefinition {
         }
     }
 
+    /// Defines a search index on one field. Without a `name` it is called `FIELD:KIND`.
+    pub(crate) fn for_search(
+        name: Option<&str>,
+        fields: &[String],
+        kind: SearchKind,
+    ) -> Result<IndexDefinition> {
+        let plain = IndexDefinition::new(name, fields)?;
+        let is_list = |field: &String| FieldPath::split_list(field).is_ok_and(|it| it.len() > 1);
+        let (false, [field]) = (fields.iter().any(is_list), &plain.fields[..]) else {
+            let reason = "a search index has one field; for the texts of several, create it on a \
+                          lambda such as lambda d: [d.get('title'), d.get('body')]";
+            return Err(Error::InvalidRequest { reason: reason.into() });
+        };
+        let name = name.map_or_else(|| format!("{}:{}", plain.name, kind.name()), str::to_owned);
+        IndexDefinition::from(Definition::Search { name: &name, field, kind }).checked()
+    }
+
     /// The paths that the index orders by. A rule has none.
     pub(crate) fn key_fields(&self) -> &[String] {
         without_marks(&self.fields)
     }
 
-    /// Whether it is anything but a plain index.
+    /// Whether it is anything but a plain index or a search index.
     pub(crate) fn is_constraint(&self) -> bool {
-        self.key_fields().len() < self.fields.len()
+        self.key_fields().len() < self.fields.len() && self.search_kind().is_none()
+    }
+
+    /// The kind of a search index.
+    pub(crate) fn search_kind(&self) -> Option<SearchKind> {
+        if let Definition::Search { kind, .. } = self.meaning() { Some(kind) } else { None }
+    }
+
+    /// Whether only nodes of level 5 know it, because of its kind or of a lambda in it.
+    pub(crate) fn needs_search(&self) -> bool {
+        let of_fields = self.key_fields().iter().filter_map(|field| FieldPath::lambda_in(field));
+        let mut lambdas = of_fields.chain(self.condition()).chain(self.rule().map(|rule| rule.1));
+        self.search_kind().is_some() || lambdas.any(search::is_used_by)
     }
 
     /// Whether users see it as an index, and queries may use it.
     pub(crate) fn is_listed(&self) -> bool {
+        self.is_ordered() || self.search_kind().is_some()
+    }
+
+    /// Whether it is an index that has the documents in the order of its fields.
+    pub(crate) fn is_ordered(&self) -> bool {
         matches!(self.meaning(), Definition::Index { .. } | Definition::Unique { .. })
     }
 
@@ -220,8 +265,11 @@ impl IndexDefinition {
         Some(format!("the {kind} '{name}' of database '{database}'"))
     }
 
-    /// The plain index on the same paths.
+    /// The index with the same entries that constrains nothing.
     pub(crate) fn ordinary(&self) -> IndexDefinition {
+        if self.search_kind().is_some() {
+            return self.clone();
+        }
         IndexDefinition { name: self.name.clone(), fields: self.key_fields().to_vec() }
     }
 
@@ -257,7 +305,7 @@ impl IndexDefinition {
     }
 
     /// Checks a definition that is no plain index. It may have come over the network.
-    pub(super) fn check_constraint(&self) -> Result<()> {
+    pub(super) fn check_marked(&self) -> Result<()> {
         let definition = self.meaning();
         if IndexDefinition::from(definition) != *self {
             return refuse("the definition of a constraint has a form that is not known");
@@ -277,6 +325,19 @@ impl IndexDefinition {
                 }
                 condition.map(Predicate::checked).transpose()?;
                 self.ordinary().checked().map(drop)
+            }
+            Definition::Search { name, kind, .. } => {
+                if let SearchKind::Vector(length) | SearchKind::Signs(length) = kind
+                    && !(1..=Limits::VECTOR_ELEMENTS).contains(&length)
+                {
+                    let most = Limits::VECTOR_ELEMENTS;
+                    return refuse(&format!(
+                        "vectors of {length} elements; an index has 1 to {most}"
+                    ));
+                }
+                IndexDefinition::from(Definition::Index { name, fields: self.key_fields() })
+                    .checked()
+                    .map(drop)
             }
             Definition::Rule { name, lambda, .. } => {
                 validate_rule_name(name)?;

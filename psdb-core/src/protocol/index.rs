@@ -81,8 +81,8 @@ impl IndexDefinition {
     ///
     /// As for [`IndexDefinition::new`].
     pub(crate) fn checked(self) -> Result<IndexDefinition> {
-        if self.is_constraint() {
-            return self.check_constraint().map(|()| self);
+        if self.key_fields().len() < self.fields.len() {
+            return self.check_marked().map(|()| self);
         }
         let IndexDefinition { name, fields } = &self;
         let refuse = |reason: String| Err(Error::InvalidRequest { reason });

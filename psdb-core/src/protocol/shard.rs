@@ -29,6 +29,7 @@ use super::{
     ReplicaLookedUp, RequestOwner, TransactionRequest, TransactionResponse, Work,
 };
 use crate::query::pipeline::{Report, ShardPart, Unseen};
+use crate::query::search::{ScoredWords, TextCounts};
 use crate::query::{
     Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec,
     Skipped,
@@ -310,6 +311,19 @@ pub enum ShardRequest {
     Transit(Box<super::TransitRequest>),
     /// Changes the copy of a migration. It needs level 5.
     Migrate(Box<super::MigrationBatch>),
+    /// Returns the counts from which a client computes the weights of text scores. It needs
+    /// level 5.
+    #[doc(hidden)]
+    CountWords {
+        /// The database.
+        database: DatabaseId,
+        /// A random number with which the query can be stopped.
+        handle: u64,
+        /// The scores.
+        scored: Vec<ScoredWords>,
+        /// Whether to refuse a count that has to read every document.
+        deny_full_scan: bool,
+    },
 }
 
 impl ShardRequest {
@@ -321,6 +335,7 @@ impl ShardRequest {
             | ShardRequest::Pipeline { database, handle, .. }
             | ShardRequest::Select { database, handle, .. }
             | ShardRequest::Count { database, handle, .. }
+            | ShardRequest::CountWords { database, handle, .. }
             | ShardRequest::Explain { database, handle, .. } => Some((*database, *handle)),
             ShardRequest::Commit(CommitRequest { database, work: Work::Many(step), .. }) => {
                 Some((*database, step.handle))
@@ -340,6 +355,7 @@ impl ShardRequest {
         match self {
             ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
+            | ShardRequest::CountWords { .. }
             | ShardRequest::Explain { .. } => None,
             request => request.query().map(|(database, _)| database),
         }
@@ -813,6 +829,9 @@ pub enum ShardResponse {
     ReplicaLookedUp(ReplicaLookedUp),
     /// The answer to [`ShardRequest::Transit`].
     Transit(Box<super::TransitResponse>),
+    /// The answer to [`ShardRequest::CountWords`], in its order.
+    #[doc(hidden)]
+    WordCounts(Vec<TextCounts>),
 }
 
 impl ShardResponse {

@@ -20,6 +20,7 @@ use super::{
     ShardResponse, ShardStats, SkippedDocuments, TransactionRequest, TransactionResponse,
 };
 use crate::query::pipeline::ShardPart;
+use crate::query::search::{ScoredWords, TextCounts};
 use crate::query::{Bindings, PlanTree};
 use crate::types::{DatabaseId, DocumentId, Error, LogIndex, Result, ShardId};
 
@@ -147,6 +148,9 @@ calls! {
     Count { database: DatabaseId, handle: u64, filter: Option<String>, deny_full_scan: bool }
         = ShardRequest::Count { database, handle, filter, deny_full_scan };
         -> (u64, SkippedDocuments) { ShardResponse::Count { count, skipped } => (count, skipped) }
+    CountWords { database: DatabaseId, handle: u64, scored: Vec<ScoredWords>, deny_full_scan: bool }
+        = ShardRequest::CountWords { database, handle, scored, deny_full_scan };
+        -> Vec<TextCounts> { ShardResponse::WordCounts(counts) => counts }
     Explain { database: DatabaseId, handle: u64, query: super::Query, analyze: bool }
         = ShardRequest::Explain { database, handle, query, analyze };
         -> PlanTree { ShardResponse::Explained(tree) => tree }

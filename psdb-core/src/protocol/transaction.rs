@@ -95,6 +95,10 @@ impl Reads {
             ShardRequest::Get { database, ids } | ShardRequest::GetFirst { database, ids } => {
                 return Some(Reads::of_keys(*database, ids.iter().map(key_of).collect()));
             }
+            // Every write changes these counts, so a transaction does not check them.
+            ShardRequest::CountWords { database, .. } => {
+                return Some(Reads::of_keys(*database, Vec::new()));
+            }
             ShardRequest::Query { database, query, .. } => {
                 (database, query.filter.as_ref(), query.strict)
             }

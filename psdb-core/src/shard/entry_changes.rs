@@ -13,6 +13,7 @@
 //! changes of one entry the last one counts.
 
 use super::runs;
+use super::search_changes::SearchChanges;
 use crate::codec::entry::id_length;
 use crate::codec::key::head;
 use crate::storage::{StorageError, Store};
@@ -30,6 +31,8 @@ pub(super) struct EntryChanges {
     prefix: Vec<u8>,
     /// A buffer in which callers build an entry, so that they need not allocate one each time.
     pub(super) entry: Vec<u8>,
+    /// A search index has its changes here instead.
+    pub(super) search: SearchChanges,
 }
 
 #[derive(Debug)]
@@ -70,7 +73,7 @@ impl EntryChanges {
 
     /// Whether the changes should be applied before more are noted.
     pub(super) fn is_full(&self) -> bool {
-        self.keys.len() >= MAX_PENDING_BYTES
+        self.keys.len() >= MAX_PENDING_BYTES || self.search.is_full()
     }
 
     fn push(&mut self, entry: &[u8], id: &str, adds: bool) {

@@ -28,7 +28,7 @@ const AFTER_ALL_IDS: u8 = 0xff;
 pub(super) fn description(own: &[Index]) -> Option<SourceIndex> {
     let is_same = |index: &Index| {
         let definition = &index.definition;
-        definition.name.as_str() == ID || definition.is_listed() && definition.key_fields() == [ID]
+        definition.name.as_str() == ID || definition.is_ordered() && definition.key_fields() == [ID]
     };
     let fields = Arc::new(IndexedFields::of_ids(ID));
     let name = IndexName::from(ID);

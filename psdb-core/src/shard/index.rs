@@ -19,7 +19,8 @@
 //! Invariant: the tree has exactly the entries of the documents that are covered, except those that
 //! still wait in sorted runs (`runs`).
 //!
-//! **See also:** `codec/entry.rs`, which defines the entries of a document.
+//! **See also:** `codec/entry.rs`, which defines the entries of a document, and `search_changes`
+//! for text indexes and vector indexes, which have no runs.
 
 use std::sync::Arc;
 
@@ -33,7 +34,8 @@ use crate::codec::ObjectRef;
 use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
 use crate::codec::entry::{IndexedFields, id_length};
-use crate::protocol::IndexDefinition;
+use crate::protocol::{Definition, IndexDefinition};
+use crate::query::search::{Checksum, Indexed, SearchIndex};
 use crate::query::{index_lambda, time_field};
 use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError, Store};
@@ -116,13 +118,15 @@ pub(super) struct Index {
     pub(super) number: u64,
     pub(super) definition: Arc<IndexDefinition>,
     pub(super) fields: Arc<IndexedFields>,
+    /// What a search index has of a document. Then `fields` only says whether that has changed.
+    pub(super) search: Option<Arc<SearchIndex>>,
     pub(super) coverage: Coverage,
     pub(super) is_outdated: bool,
     /// How many documents it covers.
     pub(super) documents: u64,
     /// How many of its entries have a value that was too long and was cut.
     pub(super) cuts: u64,
-    /// How many entries its tree has.
+    /// How many entries its tree has. A text index counts its postings instead.
     pub(super) entries: u64,
     /// The name of the tree with its entries.
     pub(super) tree: Bytes,
@@ -147,7 +151,14 @@ impl Index {
             None => IndexedFields::new(definition.key_fields().iter().map(String::as_str))
                 .with_lambdas(compile),
         };
+        let search = match definition.meaning() {
+            Definition::Search { name, field, kind } => {
+                Some(Arc::new(SearchIndex::new(name.into(), FieldPath::new(field), kind)))
+            }
+            _ => None,
+        };
         Index {
+            search,
             number,
             definition: Arc::new(definition),
             fields: Arc::new(fields),
@@ -206,6 +217,9 @@ impl Index {
         trees: &Snapshot,
         documents: &[EncodedDocument],
     ) -> Result<(), String> {
+        if let Some(search) = &self.search {
+            return self.check_search(search, trees, documents);
+        }
         let mut expected = Vec::new();
         let mut covered = 0;
         for document in documents {
@@ -241,6 +255,37 @@ impl Index {
             }
         }
         expected.next().map_or(Ok(()), |missing| Err(format!("it lacks {missing:?}")))
+    }
+
+    fn check_search(
+        &self,
+        search: &SearchIndex,
+        trees: &Snapshot,
+        documents: &[EncodedDocument],
+    ) -> Result<(), String> {
+        let (mut checksum, mut found) = (Checksum::default(), (0, 0));
+        for document in documents {
+            let id = document.metadata().map_err(|error| error.to_string())?.id;
+            if self.coverage.covers(&id) {
+                let indexed = search.indexed(document.root());
+                checksum.expect(id.as_str(), &indexed);
+                found = (found.0 + 1, found.1 + indexed.entries());
+            }
+        }
+        let known = (self.documents, self.entries);
+        if found != known {
+            return Err(format!("documents and entries are {found:?}, not {known:?}"));
+        }
+
+        for entry in trees.iter(&self.tree) {
+            let (key, value) = entry.map_err(|error| error.to_string())?;
+            checksum.add(search.kind(), &key, &value);
+        }
+        if checksum.is_right() {
+            Ok(())
+        } else {
+            Err("it is not the one its documents make".into())
+        }
     }
 
     /// The entries that the merge of the runs has not reached, with their values, in order.
@@ -320,6 +365,10 @@ impl Index {
         // Wrong numbers in a page file must not cause a panic, so the subtraction saturates.
         let documents = self.documents + u64::from(new.is_some());
         self.documents = documents.saturating_sub(1);
+        if self.search.is_some() {
+            let documents = [Some(old), new].map(|document| document.map(EncodedDocument::root));
+            return self.note_searched(changes, id.as_str(), documents);
+        }
 
         let entries =
             |document: &EncodedDocument| self.fields.entries_and_cuts(id.as_str(), document.root());
@@ -345,12 +394,31 @@ impl Index {
     /// Notes the entries of a document that has none yet.
     pub(super) fn add(&mut self, changes: &mut EntryChanges, id: &str, document: ObjectRef<'_>) {
         self.documents += 1;
+        if self.search.is_some() {
+            return self.note_searched(changes, id, [None, Some(document)]);
+        }
         let mut entry = std::mem::take(&mut changes.entry);
         self.fields.visit_entries(id, document, &mut entry, |entry, is_cut| {
             changes.add(entry, id);
             self.cuts += u64::from(is_cut);
         });
         changes.entry = entry;
+    }
+
+    /// Notes what a search index has of a document before and after a write.
+    #[inline(never)]
+    fn note_searched(
+        &mut self,
+        changes: &mut EntryChanges,
+        id: &str,
+        documents: [Option<ObjectRef<'_>>; 2],
+    ) {
+        let Some(search) = &self.search else { return };
+        let [old, new] = documents.map(|it| it.map_or(Indexed::Nothing, |it| search.indexed(it)));
+        if old != new {
+            self.entries = (self.entries + new.entries()).saturating_sub(old.entries());
+            changes.search.note(id, old, new);
+        }
     }
 
     /// Loads the indexed fields of documents into the processor's cache before they are added.
@@ -364,6 +432,9 @@ impl Index {
         trees: &mut Store,
         changes: &mut EntryChanges,
     ) -> Result<(), StorageError> {
+        if self.search.is_some() {
+            return changes.search.apply(trees, &self.tree);
+        }
         let counts = match self.coverage.runs() {
             None => changes.apply(trees, &self.tree)?,
             Some(_) => changes.apply_beside_runs(trees, &self.tree, &self.runs_tree())?,

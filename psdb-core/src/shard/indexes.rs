@@ -108,7 +108,7 @@ impl Database {
         }
 
         let index = &mut self.indexes[at];
-        let has_runs = Feature::SortedRuns.exists_at(level);
+        let has_runs = Feature::SortedRuns.exists_at(level) && index.search.is_none();
         if index.coverage.last_id() != after {
             return Ok(());
         }
@@ -134,7 +134,7 @@ impl Database {
         let add = |documents: &[ObjectRef<'_>]| {
             index.touch(documents);
             for document in documents {
-                if budget.is_spent() {
+                if budget.is_spent() || changes.search.is_full() {
                     return Ok(ControlFlow::Break(()));
                 }
                 budget.spend(*document);

@@ -64,6 +64,8 @@ mod migration;
 mod persistence;
 mod rules;
 mod runs;
+mod search_changes;
+mod search_entries;
 mod size;
 mod snapshot_check;
 #[cfg(test)]

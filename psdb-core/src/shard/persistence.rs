@@ -25,6 +25,7 @@ use super::index::StoredIndex;
 use super::just_deleted::JustDeleted;
 use super::transit::Transit;
 use crate::codec::frame;
+use crate::query::search::SearchKind;
 use crate::raft::StateError;
 use crate::storage::{Snapshot, Store};
 use crate::types::DatabaseId;
@@ -110,7 +111,10 @@ pub(super) fn read_databases(trees: &Snapshot) -> Result<Vec<(DatabaseId, Databa
         for index in &database.indexes {
             let entries = trees.entries(&index.tree);
             let known = index.entries;
-            if entries != known {
+            // The tree of a text index has its postings in blocks.
+            let is_text = matches!(index.definition.search_kind(), Some(SearchKind::Text(_)));
+            let fits = if is_text { (entries == 0) == (known == 0) } else { entries == known };
+            if !fits {
                 let name = &index.definition.name;
                 let reason = format!("index {name} of {id} has {entries} entries, not {known}");
                 return Err(damaged(reason));

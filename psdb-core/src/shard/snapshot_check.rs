@@ -17,6 +17,7 @@ use super::runs;
 use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
 use crate::codec::entry::id_length;
+use crate::query::search::{Checksum, SearchKind};
 use crate::raft::{Inspector, StateError};
 use crate::sorted::SortedMap;
 
@@ -30,6 +31,8 @@ pub struct ShardInspector {
     /// For each tree of an index: the sum of the hashes of the entries read so far, minus those of
     /// the entries that the documents should have. It is 0 at the end if the index is right.
     entry_sums: SortedMap<Vec<u8>, u64>,
+    /// The same for each tree of a search index.
+    checksums: SortedMap<Vec<u8>, (SearchKind, Checksum)>,
     /// For each tree of runs: the last entry that is merged already.
     merged: SortedMap<Vec<u8>, Vec<u8>>,
 }
@@ -46,6 +49,15 @@ impl ShardInspector {
 
         self.totals.entry(tree.to_vec()).or_default().add(document.bytes());
         for index in self.databases.get(tree).iter().flat_map(|database| &database.indexes) {
+            if let Some(search) = &index.search {
+                let checksum = self.checksums.get_mut(&index.tree[..]);
+                if let Some((_, checksum)) =
+                    checksum.filter(|_| index.coverage.covers(&metadata.id))
+                {
+                    checksum.expect(metadata.id.as_str(), &search.indexed(document.root()));
+                }
+                continue;
+            }
             for entry in index.covered_entries(&metadata.id, &document) {
                 let sum = self.entry_sums.entry(index.tree.to_vec()).or_default();
                 *sum = sum.wrapping_sub(hash(&entry, &id_length(key)));
@@ -69,6 +81,8 @@ impl Inspector<Shard> for ShardInspector {
             for index in &database.indexes {
                 let runs = index.coverage.runs();
                 self.merged.extend(runs.map(|(_, merged)| (index.runs_tree(), merged.to_vec())));
+                let begin = |kind| (index.tree.to_vec(), (kind, Checksum::default()));
+                self.checksums.extend(index.definition.search_kind().map(begin));
             }
             self.databases.insert(database.documents_tree.to_vec(), database);
         } else if tree.starts_with(DOCUMENTS) {
@@ -81,6 +95,8 @@ impl Inspector<Shard> for ShardInspector {
                 *sum =
                     sum.wrapping_add(if run == runs::REMOVED { hash.wrapping_neg() } else { hash });
             }
+        } else if let Some((kind, checksum)) = self.checksums.get_mut(tree) {
+            checksum.add(*kind, key, value);
         } else if tree.starts_with(INDEX) {
             let sum = self.entry_sums.entry(tree.to_vec()).or_default();
             *sum = sum.wrapping_add(hash(key, value));
@@ -102,7 +118,9 @@ impl Inspector<Shard> for ShardInspector {
             }
 
             for index in &database.indexes {
-                if self.entry_sums.remove(&index.tree[..]).unwrap_or_default() != 0 {
+                if self.entry_sums.remove(&index.tree[..]).unwrap_or_default() != 0
+                    || self.checksums.get(&index.tree[..]).is_some_and(|(_, sum)| !sum.is_right())
+                {
                     let name = &index.definition.name;
                     let reason = format!("index {name} of {id} is not the one its documents make");
                     return Err(damaged(reason));

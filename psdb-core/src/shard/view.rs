@@ -21,11 +21,13 @@ use super::document_scan::visit_documents;
 use super::feed::Feed;
 use super::id_index;
 use super::index::Index;
+use super::search_entries::SearchEntries;
 use super::transactions::{Intent, Intents, Known, Recent, has_forgotten_names, known_name};
 use super::{Shard, UniqueKey};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
 use crate::protocol::{DatabaseTotals, IndexDefinition, ShardStats, key_of};
+use crate::query::search::OpenIndex;
 use crate::query::{
     Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
     SourceIndex,
@@ -474,9 +476,20 @@ impl Source for DatabaseView {
             cut: index.cuts > 0,
         };
         let own = &self.0.database.indexes;
-        let listed = own.iter().filter(|index| index.definition.is_listed());
+        let listed = own.iter().filter(|index| index.definition.is_ordered());
         let all = || listed.map(index).chain(id_index::description(own)).collect();
         self.0.cache.descriptions.get_or_init(all).clone()
+    }
+
+    fn search_indexes(&self) -> Result<Vec<OpenIndex>> {
+        let mut all = Vec::new();
+        for (index, cached) in self.0.database.indexes.iter().zip(&self.0.cache.indexes) {
+            if let Some(search) = index.search.clone().filter(|_| index.is_ready()) {
+                let entries = Arc::new(SearchEntries(self.tree(cached, &index.tree)?.clone()));
+                all.push(OpenIndex { index: search, entries });
+            }
+        }
+        Ok(all)
     }
 
     fn count(&self) -> u64 {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::service::Answer;
 use super::wait_queues::{QueueOwner, QueuePlace, WaitQueues};
 use crate::env::{Env, Instant};
-use crate::protocol::{Reads, ShardEnvelope, TransactionLock};
+use crate::protocol::{Reads, ShardEnvelope, ShardRequest, TransactionLock};
 use crate::raft::Group;
 use crate::shard::{ReadSet, Shard, ShardView};
 use crate::types::{Error, LogIndex, Outcome, PlantedBug, ShardId, is_planted};
@@ -28,7 +28,10 @@ pub(super) type State = (LogIndex, ShardView);
 
 /// The documents that the answer to a request depends on.
 pub(super) fn reads_of(request: &ShardEnvelope) -> Vec<Reads> {
-    Reads::of_request(request).into_iter().collect()
+    match request.request {
+        ShardRequest::CountWords { database, .. } => vec![Reads::whole(database)],
+        _ => Reads::of_request(request).into_iter().collect(),
+    }
 }
 
 /// The entry of a prepared transaction that writes what is read.

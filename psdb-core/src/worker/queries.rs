@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::Core;
 use super::cursors::{Place, Resumed, Running, Work};
 use super::expiry::Caller;
-use super::fast_path::answer_fast;
+use super::fast_path::{answer_fast, run_fast};
 use super::intent_wait::reads_of;
 use super::long_poll::PendingAnswer;
 use super::service::Answer;
@@ -25,9 +25,10 @@ use crate::protocol::{
     Selection, ShardEnvelope, ShardRequest, ShardResponse, SkippedDocuments,
 };
 use crate::query::pipeline::PartRun;
+use crate::query::search::ScoredWords;
 use crate::query::{
     self, Asked, BoundPrograms, Brief, Counted, Execution, Found, Grouping, GroupsInOrder, Meter,
-    PlanTree, Program, Purpose, Results, Skipped,
+    PlanTree, Program, Programs, Purpose, Results, Skipped,
 };
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard, ShardView};
@@ -134,6 +135,13 @@ impl Core {
         let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query);
         if let Some(answer) = answer_fast(&request, &programs, &run) {
             return Ok(answer?);
+        }
+        if let ShardRequest::CountWords { scored, deny_full_scan, .. } = &request
+            && let Some(Ok(counts)) = run_fast(replica, || {
+                count_words((&view, &self.programs), (scored, *deny_full_scan), &Meter::brief())
+            })
+        {
+            return Ok(counts);
         }
 
         let core = self.clone();
@@ -246,6 +254,12 @@ impl Core {
                 };
                 let Counted { count, skipped } = self.cursors.in_turn(&running, work).await?;
                 Ok(ShardResponse::Count { count, skipped: SkippedDocuments::of(skipped) })
+            }
+            ShardRequest::CountWords { scored, deny_full_scan, .. } => {
+                let programs = self.programs.clone();
+                let work =
+                    move || count_words((&view, &programs), (&scored, deny_full_scan), &meter());
+                Ok(self.cursors.in_turn(&running, work).await?)
             }
             _ => Err(Error::unexpected_response("a shard").into()),
         }
@@ -373,6 +387,16 @@ impl Core {
         let micros = Value::Int(took.as_micros() as i128);
         Ok(PlanTree::new("analyzed", text).fact("micros", micros).over([tree]))
     }
+}
+
+/// The counts of a snapshot for some text scores.
+fn count_words(
+    source: (&DatabaseView, &Programs),
+    (scored, deny_full_scan): (&[ScoredWords], bool),
+    meter: &Meter,
+) -> Result<ShardResponse> {
+    let counts = scored.iter().map(|it| it.count(source, deny_full_scan, meter));
+    counts.collect::<Result<_>>().map(ShardResponse::WordCounts)
 }
 
 /// Groups the documents of a snapshot, for a client that does not send pipelines.

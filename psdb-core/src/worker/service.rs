@@ -244,6 +244,7 @@ impl Core {
             | ShardRequest::Pipeline { .. }
             | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
+            | ShardRequest::CountWords { .. }
             | ShardRequest::Count { .. } => {
                 Box::pin(self.query(shard, replica, envelope, timeout)).await
             }
@@ -355,6 +356,7 @@ impl Core {
             ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
+            | ShardRequest::CountWords { .. }
             | ShardRequest::Count { .. } => {
                 self.stale_query(shard, replica, envelope, max_age, timeout).await?
             }

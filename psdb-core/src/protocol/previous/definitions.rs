@@ -7,6 +7,7 @@
 //! | | name | fields |
 //! |---|---|---|
 //! | unique index | its own | its paths, `··unique`, and perhaps `··if LAMBDA` |
+//! | search index | its own | its path, and `··text ANALYSIS LANGUAGE`, `··vector LENGTH` or `··signs LENGTH` |
 //! | rule | `·rule NAME` | `··rule LAMBDA` |
 //! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` and `··seconds` |
 //! | feed | `·feed` | `··feed ID MILLISECONDS BYTES SHARDS` |
@@ -23,12 +24,16 @@ use crate::protocol::{
     Definition, DefinitionName, FeedSettings, IndexDefinition, MigrationMark, MigrationPhase,
     Pending,
 };
+use crate::query::search::{Language, SearchKind};
 use crate::query::time_field::TimeUnit;
 use crate::types::{DatabaseId, IndexName};
 
 const MARK: &str = "\0\0";
 const UNIQUE: &str = "\0\0unique";
 const CONDITION: &str = "\0\0if ";
+const TEXT: &str = "\0\0text ";
+const VECTOR: &str = "\0\0vector ";
+const SIGNS: &str = "\0\0signs ";
 const RULE: &str = "\0\0rule ";
 const EXPIRY: &str = "\0\0expiry";
 const AGE: &str = "\0\0age ";
@@ -91,6 +96,12 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
         let unit = mark(SECONDS).map_or(TimeUnit::Milliseconds, |_| TimeUnit::Seconds);
 
         let defined = match DefinitionName::from(&carried.name) {
+            DefinitionName::Index(name)
+                if let ([field], [mark]) = (fields, marks)
+                    && let Some(kind) = search_kind(mark) =>
+            {
+                Some(Definition::Search { name, field, kind })
+            }
             DefinitionName::Index(name) => mark(UNIQUE).map(|_| Definition::Unique {
                 name,
                 fields,
@@ -111,6 +122,16 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
         };
         defined.unwrap_or(Definition::Index { name, fields })
     }
+}
+
+fn search_kind(mark: &str) -> Option<SearchKind> {
+    let length = |kind| mark.strip_prefix(kind)?.parse().ok();
+    let text = || {
+        let (analysis, language) = mark.strip_prefix(TEXT)?.split_once(' ')?;
+        Language::named(language).ok().filter(|_| analysis.parse() == Ok(SearchKind::ANALYSIS))
+    };
+    let vectors = length(VECTOR).map(SearchKind::Vector).or(length(SIGNS).map(SearchKind::Signs));
+    vectors.or_else(|| text().map(SearchKind::Text))
 }
 
 fn feed_settings(text: &str) -> Option<FeedSettings> {
@@ -145,6 +166,16 @@ impl From<Definition<'_>> for IndexDefinition {
                 carried.extend_from_slice(fields);
                 carried.push(UNIQUE.into());
                 carried.extend(condition.map(|lambda| format!("{CONDITION}{lambda}")));
+            }
+            Definition::Search { field, kind, .. } => {
+                let mark = match kind {
+                    SearchKind::Text(language) => {
+                        format!("{TEXT}{} {language}", SearchKind::ANALYSIS)
+                    }
+                    SearchKind::Vector(length) => format!("{VECTOR}{length}"),
+                    SearchKind::Signs(length) => format!("{SIGNS}{length}"),
+                };
+                carried.extend([field.into(), mark]);
             }
             Definition::Rule { lambda, .. } => carried.push(format!("{RULE}{lambda}")),
             Definition::Expiry { path, age_millis, unit } => {
@@ -191,6 +222,8 @@ mod tests {
     fn each_definition_has_its_released_form() {
         let (name, fields, lambda) = ("n", &["a".to_owned()][..], "lambda d: d['a']");
         let pending = |was_ordinary| Some(Pending { attempt: 7, was_ordinary });
+        let search = |kind| Definition::Search { name, field: "a", kind };
+        let english = Language::named("EN").expect("a language");
         let feed = FeedSettings { id: 1, age_millis: 2000, bytes: 3000, shards: 4 };
         let migration = MigrationMark {
             phase: MigrationPhase::Moved,
@@ -231,6 +264,9 @@ mod tests {
                     ],
                 ),
             ),
+            (search(SearchKind::Text(english)), carried("n", &["a", "\0\0text 1 english"])),
+            (search(SearchKind::Vector(3)), carried("n", &["a", "\0\0vector 3"])),
+            (search(SearchKind::Signs(3)), carried("n", &["a", "\0\0signs 3"])),
             // The others have reserved names.
             (
                 Definition::Rule { name, lambda, pending: None },
@@ -264,6 +300,11 @@ mod tests {
             ("a", &["\0\0unique", "a"]),
             ("a", &["a", "\0\0unique", "\0\0unique"]),
             ("a", &["a", "\0\0other"]),
+            ("a", &["a", "\0\0text 2 english"]),
+            ("a", &["a", "\0\0text 1 en"]),
+            ("a", &["a", "b", "\0\0text 1 none"]),
+            ("a", &["a", "\0\0vector 0"]),
+            ("a", &["a", "\0\0vector 3", "\0\0unique"]),
             ("a", &["a", "\0\0pending 7"]),
             ("\0feed", &["\0\0feed 1 2000 3000 4", "\0\0pending 7"]),
             ("a", &["a", "\0\0if lambda d: d['a']"]),

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use crate::codec::document::EncodedDocument;
 use crate::protocol::{IndexDefinition, WriteOp};
+use crate::query::search::{Language, SearchKind};
 use crate::raft::{Position, StateError};
 use crate::shard::Command;
 use crate::shard::testing::TestShard;
@@ -16,14 +17,20 @@ use crate::types::{DatabaseId, LogIndex, Term, Timestamp, Value};
 fn shard() -> TestShard {
     let mut shard = TestShard::default();
     let index = |name: &str| IndexDefinition { name: name.into(), fields: vec![name.into()] };
-    let open = |id, names: &[&str]| Command::Open {
-        database: DatabaseId(id),
-        indexes: names.iter().map(|name| index(name)).collect(),
+    let kinds = [SearchKind::Text(Language::NONE), SearchKind::Vector(2), SearchKind::Signs(2)];
+    let search = |(field, kind): (&str, _)| {
+        IndexDefinition::for_search(None, &[field.into()], kind).unwrap()
+    };
+    let open = |id, names: &[&str]| {
+        let searches = ["name", "v", "v"].into_iter().zip(kinds).map(search);
+        let indexes = names.iter().map(|name| index(name)).chain(searches).collect();
+        Command::Open { database: DatabaseId(id), indexes }
     };
     let insert = |n: usize| {
         let fields = vec![
             ("name".into(), Value::String(format!("document {n}"))),
             ("n".into(), Value::Int(n as i128 % 7)),
+            ("v".into(), vec![n as f64 % 9.0, 0.0].into()),
             ("filling".into(), Value::String("x".repeat(if n < 4 { 100_000 } else { 10 }))),
         ];
         let body = EncodedDocument::from_value(&Value::Object(fields)).unwrap().bytes().clone();
