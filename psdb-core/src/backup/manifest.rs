@@ -33,6 +33,7 @@ const BLOCKS: &str = "blocks";
 const USERS: &str = "users";
 const TOKENS: &str = "tokens";
 const CONSTRAINTS: &str = "constraints";
+const SEARCH: &str = "search";
 
 /// What a backup has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,11 +130,16 @@ impl SavedBackup {
         let blocks = manifest.blocks.chunks(BLOCKS_PER_ITEM).map(|some| item(BLOCKS, &some));
         let has_users = !manifest.users.users.is_empty();
         let users = (has_users || *is_partial).then(|| item(USERS, &manifest.users));
-        let mut definitions = manifest.databases.iter().flat_map(|database| &database.indexes);
-        let mark = definitions.any(IndexDefinition::is_constraint).then(|| item(CONSTRAINTS, &()));
+        // A release that does not know such a definition refuses the backup for its mark.
+        let definitions = || manifest.databases.iter().flat_map(|database| &database.indexes);
+        let mark = |kind, needs: fn(&IndexDefinition) -> bool| {
+            definitions().any(needs).then(|| item(kind, &()))
+        };
+        let marks = mark(CONSTRAINTS, IndexDefinition::is_constraint).into_iter();
+        let marks = marks.chain(mark(SEARCH, IndexDefinition::needs_search));
         let tokens = tokens.map(|mark| item(TOKENS, &mark));
         let items: Vec<Bytes> =
-            mark.into_iter().chain(tokens).chain(databases).chain(users).chain(blocks).collect();
+            marks.chain(tokens).chain(databases).chain(users).chain(blocks).collect();
 
         let Manifest { number, cluster, began_at, spread, .. } = *manifest;
         let head = Head { number, cluster, began_at, spread, items: items.len() as u64 };
@@ -165,7 +171,7 @@ impl SavedBackup {
                 USERS => users = Some(record::decode(&content, path, offset)?),
                 BLOCKS => blocks.extend(record::decode::<Vec<SavedBlock>>(&content, path, offset)?),
                 TOKENS => tokens = Some(record::decode(&content, path, offset)?),
-                CONSTRAINTS => {}
+                CONSTRAINTS | SEARCH => {}
                 _ => {
                     return Err(newer(path, &format!("it has items of the unknown kind {kind:?}")));
                 }

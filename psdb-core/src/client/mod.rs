@@ -51,6 +51,7 @@ use crate::types::Address;
 use route::router::Router;
 use scope::Scope;
 
+pub use crate::query::search::{Language, Metric, SearchField, SearchKind};
 pub use crate::query::time_field::TimeUnit;
 pub use admin::constraints::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 pub use admin::databases::{CreateDatabase, DatabaseSummary};
@@ -58,6 +59,7 @@ pub use admin::indexes::{CreateIndex, IndexInfo};
 pub use admin::lock::{Lock, LockGuard};
 pub use admin::node_disk::NodeDisk;
 pub use admin::problem::Problem;
+pub use admin::search_indexes::SearchIndexInfo;
 pub use admin::status::ClusterStatus;
 pub use backup::restore::{Restore, RestoreSummary};
 pub use backup::save::{Backup, BackupProgress, BackupSummary};

@@ -18,8 +18,9 @@ use crate::client::write::once::LongChange;
 use crate::env::Instant;
 use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, shard_calls};
+use crate::query::search::{Language, SearchKind};
 use crate::query::{Lambda, Predicate, index_lambda};
-use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
+use crate::types::{Error, Feature, FieldPath, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -36,7 +37,8 @@ pub struct IndexInfo {
     /// [`IndexState::Ready`] when every shard has built its part. Queries use the parts that are
     /// ready.
     pub state: IndexState,
-    /// The number of entries: one for each document, and more for elements of arrays.
+    /// The number of entries: one for each document, and more for elements of arrays. A text index
+    /// has one for each different word of each document.
     pub entries: u64,
     /// The number of documents that are in the index.
     pub documents_done: u64,
@@ -58,6 +60,7 @@ pub struct CreateIndex {
     is_exported: bool,
     has_exact_outcome: bool,
     condition: Option<Lambda>,
+    search: Option<Result<SearchKind>>,
 }
 
 impl CreateIndex {
@@ -101,6 +104,53 @@ impl CreateIndex {
         self
     }
 
+    /// Makes it a text index, which serves `search.matches`, `search.bm25` and `search.relevance`
+    /// on its one field in this language. Write `none` for no stemming. The default name is
+    /// `FIELD:text`. [`Database::text_field`] has an example.
+    pub fn text(self, language: &str) -> Self {
+        self.searching(Language::named(language).map(SearchKind::Text))
+    }
+
+    /// Makes it an index of vectors with this number of elements. It serves a sort with a limit by
+    /// `search.cosine`, `search.dot` or `search.distance`, and changes no result. The default name
+    /// is `FIELD:vector`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::{Cluster, Document};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let points = cluster.client().create_database("points").await?;
+    /// points.insert_many([json!({"_id": "a", "v": [0, 1]}), json!({"_id": "b", "v": [1, 0]})]).await?;
+    /// points.create_index("v").vector(2).await?;
+    ///
+    /// let by_distance = points.find_all().sort("lambda d: search.distance(d['v'], q)");
+    /// let nearest: Vec<Document> = by_distance.bind("q", &[0.9, 0.2]).limit(1).await?.try_collect().await?;
+    /// assert_eq!(nearest[0].id().as_str(), "b");
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn vector(self, dimensions: u32) -> Self {
+        self.searching(Ok(SearchKind::Vector(dimensions)))
+    }
+
+    /// Makes it an index of the signs of such vectors. It serves only a sort that asks for
+    /// approximate results with `candidates=N`. The default name is `FIELD:signs`.
+    pub fn signs(self, dimensions: u32) -> Self {
+        self.searching(Ok(SearchKind::Signs(dimensions)))
+    }
+
+    fn searching(self, kind: Result<SearchKind>) -> Self {
+        let reason = "an index has only one of text, vector and signs".into();
+        let search =
+            if self.search.is_some() { Err(Error::InvalidRequest { reason }) } else { kind };
+        CreateIndex { search: Some(search), ..self }
+    }
+
     /// Says that the fields are those of an export, where a name may look like a lambda.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn exported(mut self) -> Self {
@@ -120,11 +170,22 @@ impl CreateIndex {
         if !self.is_exported {
             self.fields.iter().try_for_each(|field| index_lambda::check_name(field))?;
         }
-        let index = if self.is_unique {
-            IndexDefinition::for_constraint(self.name.as_deref(), &self.fields)?
-        } else {
-            IndexDefinition::new(self.name.as_deref(), self.fields)?
+        let index = match (self.search.transpose()?, self.is_unique) {
+            (None, false) => IndexDefinition::new(self.name.as_deref(), self.fields)?,
+            (None, true) => IndexDefinition::for_constraint(self.name.as_deref(), &self.fields)?,
+            (Some(kind), false) => {
+                IndexDefinition::for_search(self.name.as_deref(), &self.fields, kind)?
+            }
+            (Some(_), true) => {
+                let reason = "a search index cannot be unique".into();
+                return Err(Error::InvalidRequest { reason });
+            }
         };
+        if index.needs_search() {
+            // Older masters would refuse it for another reason.
+            let router = self.database.router();
+            router.require(Feature::Search, router.deadline(self.database.timeout())).await?;
+        }
         let name = index.name.clone();
         let database = self.database.name().to_owned();
 
@@ -289,6 +350,7 @@ impl<T: FromDocument> Database<T> {
             is_exported: false,
             has_exact_outcome: false,
             condition: None,
+            search: None,
         }
     }
 

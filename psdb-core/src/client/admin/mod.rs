@@ -17,4 +17,5 @@ pub(super) mod problem;
 pub(super) mod redefine;
 pub(super) mod releases;
 mod resharding;
+pub(super) mod search_indexes;
 pub(super) mod status;

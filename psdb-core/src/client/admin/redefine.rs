@@ -158,7 +158,7 @@ fn begin(all: &mut Vec<IndexDefinition>, wanted: &IndexDefinition, attempt: u64)
     // Unique indexes with different conditions can have the same fields.
     let is_rival = |it: &IndexDefinition| {
         let is_apart = wanted.condition().is_some() && wanted.condition() != it.condition();
-        it.is_listed() && it.key_fields() == wanted.key_fields() && !is_apart
+        it.is_ordered() && it.key_fields() == wanted.key_fields() && !is_apart
     };
     let same = all.iter().position(|it| it.is_listed() && it.name == wanted.name);
     match same.or_else(|| all.iter().position(is_rival)).map(|at| &mut all[at]) {

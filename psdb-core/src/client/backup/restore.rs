@@ -304,7 +304,9 @@ impl Restore {
                     Definition::Unique { .. } | Definition::Rule { .. } => {
                         database.establish(wanted).await?;
                     }
-                    Definition::Index { .. } | Definition::Migration(_) => {}
+                    Definition::Index { .. }
+                    | Definition::Search { .. }
+                    | Definition::Migration(_) => {}
                 }
             }
         }

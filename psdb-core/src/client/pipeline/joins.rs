@@ -112,7 +112,7 @@ impl Database {
         let has_index = |indexes: &[crate::protocol::IndexDefinition]| {
             indexes
                 .iter()
-                .any(|index| index.is_listed() && index.key_fields().first() == Some(&definition))
+                .any(|index| index.is_ordered() && index.key_fields().first() == Some(&definition))
         };
         let deadline = router.deadline(self.timeout());
         if has_index(&router.route(self.name(), deadline).await?.info.indexes) {

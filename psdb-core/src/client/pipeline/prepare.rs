@@ -79,12 +79,15 @@ impl Request {
         let files: Vec<_> = self.files.iter().map(|(name, _)| name.as_str()).collect();
         let (programs, env, now) = (router.programs(), router.env(), router.env().now());
         let compile = |values: &[Value]| {
-            self.spec.compile(&Surroundings { programs, env, now, files: &files, values })
+            let (database, files) = (self.database.name(), &files[..]);
+            self.spec.compile(&Surroundings { programs, env, now, database, files, values })
         };
 
         let (mut values, mut before) = (Vec::new(), Report::default());
         let mut compiled = compile(&values)?;
         let source = self.reader(&files, loads).await?;
+        // Steps with the same score get the same statistics.
+        let mut statistics: Vec<(_, Value)> = Vec::new();
         let mut plan = loop {
             match compiled {
                 Compiled::Whole(plan) => break plan,
@@ -92,6 +95,24 @@ impl Request {
                     let other = source.sibling(&branch.database);
                     let value = other.only_result(branch.plan, is_field, &mut before).await;
                     values.push(value.map_err(|error| label.name(error))?);
+                }
+                Compiled::NeedsStatistics { database, scored } => {
+                    let (other, mut all) = (source.sibling(&database), Vec::new());
+                    for one in scored {
+                        let wanted = (database.clone(), one);
+                        if !statistics.iter().any(|(known, _)| *known == wanted) {
+                            let one = std::slice::from_ref(&wanted.1);
+                            let weights =
+                                other.database.text_statistics(one, other.max_age).await?;
+                            statistics.push((wanted.clone(), weights));
+                        }
+                        if let Some((_, Value::Array(weights))) =
+                            statistics.iter().find(|it| it.0 == wanted)
+                        {
+                            all.extend_from_slice(weights);
+                        }
+                    }
+                    values.push(Value::Array(all));
                 }
             }
             compiled = compile(&values)?;

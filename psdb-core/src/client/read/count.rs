@@ -10,9 +10,10 @@ use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
 use crate::protocol::SkippedDocuments;
 use crate::protocol::shard_calls::{self, ShardCall as _};
+use crate::query::search::{ScoredWords, may_score};
 use crate::query::{Arguments, Bindings, Brief, BriefAnswer, Lambda, Meter, Purpose, count_within};
 use crate::transport::BoxFuture;
-use crate::types::Result;
+use crate::types::{Result, Value};
 
 /// The answer to a count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,20 +51,41 @@ impl Database {
         max_age: Option<Duration>,
     ) -> Result<Stale<Count>> {
         Env::cooperate().await;
-        match self.start_count(filter, max_age)? {
+        let mut arguments = Arguments::default();
+        let filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
+        if let Some(filter) = filter.as_deref().filter(|filter| may_score(filter)) {
+            self.fetch_statistics(filter, &mut arguments, max_age).await?;
+        }
+        match self.start_count((filter, &arguments), max_age)? {
             Started::Answered(value) => Ok(Stale { value, age: Duration::ZERO }),
             Started::Asking(asking) => asking.await,
         }
     }
 
+    /// Adds the statistics for the text scores of a filter to its arguments.
+    #[inline(never)]
+    fn fetch_statistics<'a>(
+        &'a self,
+        filter: &'a str,
+        arguments: &'a mut Arguments,
+        max_age: Option<Duration>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            arguments.shared.set_statistics(Value::Null);
+            let (router, texts) = (self.router(), [Some(&mut filter.to_owned()), None, None]);
+            let programs = arguments.compile(router.programs(), texts, router.env().now())?;
+            let scored = ScoredWords::of(programs.iter().flatten())?;
+            arguments.shared.set_statistics(self.text_statistics(&scored, max_age).await?);
+            Ok(())
+        })
+    }
+
     #[inline(never)]
     fn start_count(
         &self,
-        filter: Option<Lambda>,
+        (mut filter, arguments): (Option<String>, &Arguments),
         max_age: Option<Duration>,
     ) -> Result<Started<'_>> {
-        let mut arguments = Arguments::default();
-        let mut filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
         let texts = [filter.as_mut(), None, None];
         let lambdas =
             arguments.compile(self.router().programs(), texts, self.router().env().now())?;

@@ -20,6 +20,7 @@ use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
 use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::protocol::{After, Query};
+use crate::query::search::ScoredWords;
 use crate::query::{
     Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments, PlanTree,
     Program, QuerySpec,
@@ -231,6 +232,9 @@ impl Find<Document> {
     #[inline(never)]
     fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
         Box::pin(async move {
+            if self.spec.may_score() {
+                self.fetch_statistics().await?;
+            }
             let bindings = Bindings::of(&self.compile()?);
             let QuerySpec { skip, limit, .. } = self.spec;
             let mut query = Query::of(self.spec);
@@ -249,6 +253,17 @@ impl Find<Document> {
             let _too_large = bindings.put_into(query.lambdas_mut());
             Ok(explain::merged(&query, skip, limit, parts))
         })
+    }
+
+    /// Gives the lambdas the statistics for their text scores, and returns these.
+    pub(super) async fn fetch_statistics(&mut self) -> Result<Value> {
+        let (router, mut spec) = (self.database.router(), self.spec.clone());
+        spec.parameters.set_statistics(Value::Null);
+        let programs = spec.compile(router.programs(), router.env().now())?;
+        let scored = ScoredWords::of(programs.iter().flatten())?;
+        let weights = self.database.text_statistics(&scored, self.max_age).await?;
+        self.spec.parameters.set_statistics(weights.clone());
+        Ok(weights)
     }
 
     fn compile(&mut self) -> Result<ByPurpose<Option<Program>>> {
@@ -275,7 +290,25 @@ impl Find<Document> {
     }
 
     #[inline(never)]
+    fn merge_with_statistics(
+        mut self,
+        after: Option<After>,
+        keeps_bytes: bool,
+    ) -> BoxFuture<'static, Result<Merge>> {
+        Box::pin(async move {
+            self.fetch_statistics().await?;
+            match self.start(after, keeps_bytes)? {
+                Started::Answered(merge) => Ok(merge),
+                Started::Asking(asking) => asking.await,
+            }
+        })
+    }
+
+    #[inline(never)]
     fn start(mut self, after: Option<After>, keeps_bytes: bool) -> Result<Started> {
+        if self.spec.may_score() && !self.spec.parameters.has_statistics() {
+            return Ok(Started::Asking(self.merge_with_statistics(after, keeps_bytes)));
+        }
         let lambdas = self.compile()?;
         let Find { database, spec, max_age, is_feed_snapshot } = self;
         let window = Window { descending: spec.descending, skip: spec.skip, limit: spec.limit };

@@ -10,3 +10,4 @@ pub(super) mod paging;
 pub(super) mod returned;
 pub(super) mod scatter;
 pub(super) mod stale;
+mod statistics;

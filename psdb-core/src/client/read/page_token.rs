@@ -2,7 +2,8 @@
 //! cluster can make them.
 //!
 //! A token holds the last result of the page before (its sort key and `_id`), the database, a hash
-//! of the query, how many results are left, the value of `now`, and when it expires. It is signed
+//! of the query, how many results are left, the value of `now`, the statistics of text scores,
+//! and when it expires. It is signed
 //! with the cluster's key ([`PageKey`]). No node keeps any state for it, so it is still valid when
 //! the node that made it is gone.
 //!
@@ -20,7 +21,7 @@ use crate::codec::{PageKey, frame};
 use crate::protocol::{After, Query};
 use crate::query::Bindings;
 use crate::sharding::HashVersion;
-use crate::types::{DatabaseId, Error, Result, Timestamp};
+use crate::types::{DatabaseId, Error, Result, Timestamp, Value};
 
 /// How long a token can be used.
 pub(crate) const LIFETIME: Duration = Duration::from_hours(1);
@@ -42,6 +43,9 @@ pub(crate) struct PageToken {
     /// so that earlier releases read all other tokens.
     #[serde(skip)]
     pub(crate) now: Option<Timestamp>,
+    /// The statistics of the first page, if the query has a text score. They follow likewise.
+    #[serde(skip)]
+    pub(crate) statistics: Option<Value>,
 }
 
 /// A hash of all parts of a query that change its results.
@@ -72,9 +76,10 @@ fn refused(reason: impl Into<String>) -> Error {
 impl PageToken {
     /// Signs the token and returns it as text.
     pub(crate) fn seal(&self, key: &PageKey) -> Result<String> {
-        let text = key.seal(&match self.now {
-            Some(now) => frame::encode(&(self, now.0)),
-            None => frame::encode(self),
+        let text = key.seal(&match (self.now.map(|now| now.0), &self.statistics) {
+            (now, Some(statistics)) => frame::encode(&(self, now, statistics)),
+            (Some(now), None) => frame::encode(&(self, now)),
+            (None, None) => frame::encode(self),
         });
         if text.len() > TOKEN_BYTES {
             let limit = format!(
@@ -102,10 +107,18 @@ impl PageToken {
             return Err(refused(format!("it has {length} bytes, the limit is {TOKEN_BYTES}")));
         }
 
-        let payload = key.open(text);
-        let token = payload.and_then(|bytes| match frame::decode::<(PageToken, u64)>(&bytes) {
-            Ok((token, now)) => Some(PageToken { now: Some(Timestamp(now)), ..token }),
-            Err(_) => frame::decode(&bytes).ok(),
+        let token = key.open(text).and_then(|bytes| {
+            if let Ok((token, now)) = frame::decode::<(PageToken, u64)>(&bytes) {
+                return Some(PageToken { now: Some(Timestamp(now)), ..token });
+            }
+            match frame::decode::<(PageToken, Option<u64>, Value)>(&bytes) {
+                Ok((token, now, statistics)) => Some(PageToken {
+                    now: now.map(Timestamp),
+                    statistics: Some(statistics),
+                    ..token
+                }),
+                Err(_) => frame::decode(&bytes).ok(),
+            }
         });
         let token = token
             .ok_or_else(|| refused("it is none of this cluster's, or was changed on its way"))?;
@@ -144,6 +157,7 @@ mod tests {
             after: After { key: Some(Value::Float(1.5)), id: "a".into() },
             left: Some(4),
             now: None,
+            statistics: None,
         }
     }
 

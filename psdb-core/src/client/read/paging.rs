@@ -20,9 +20,10 @@ use super::find::{Find, Select};
 use super::page_token::{LIFETIME, PageToken, fingerprint};
 use crate::client::document::{Document, FromDocument};
 use crate::protocol::{After, Query, SkippedDocuments};
-use crate::query::{Bindings, QuerySpec};
+use crate::query::search::ScoredWords;
+use crate::query::{Bindings, Program, Purpose, QuerySpec};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Result, Timestamp, Value};
+use crate::types::{Error, PlantedBug, Result, Timestamp, Value, is_planted};
 
 /// The most bytes of results on one page. A page that reaches this ends early.
 const PAGE_BYTES: usize = 16 << 20;
@@ -148,7 +149,17 @@ fn read_items(
         }
 
         let (router, mut sent) = (find.database.router().clone(), find.spec.clone());
-        let bindings = Bindings::of(&sent.compile(router.programs(), router.env().now())?);
+        if sent.may_score() {
+            sent.parameters.set_statistics(Value::Null);
+        }
+        let programs = sent.compile(router.programs(), router.env().now())?;
+        if programs[Purpose::Key as usize].as_ref().is_some_and(Program::is_approximate) {
+            let reason = "a sort with candidates=N has no pages, since each could have other \
+                          candidates; use a limit";
+            return Err(Error::InvalidRequest { reason: reason.into() });
+        }
+        let bindings = Bindings::of(&programs);
+        let has_scores = !ScoredWords::of(programs.iter().flatten())?.is_empty();
         let mut now = bindings.uses_now().then(|| router.env().now());
         let deadline = router.deadline(find.database.timeout());
         let key = router.page_key(deadline).await?;
@@ -158,14 +169,20 @@ fn read_items(
         // Begin after the last result of the page before.
         let QuerySpec { skip, limit, .. } = find.spec;
         let query = fingerprint(&Query::of(sent), &bindings, skip, limit);
-        let (mut after, mut left) = (None, limit);
+        let (mut after, mut left, mut statistics) = (None, limit, None);
         if let Some(text) = &token {
             let token = PageToken::open(text, &key, router.env().now(), database, query)?;
             (after, find.spec.skip, left) = (Some(token.after), 0, token.left);
             now = token.now;
+            statistics = token.statistics.filter(|_| !is_planted(PlantedBug::StatisticsPerPage));
         }
         if let Some(now) = now {
             find.spec.parameters.set_now(now);
+        }
+        match &statistics {
+            Some(weights) => find.spec.parameters.set_statistics(weights.clone()),
+            None if has_scores => statistics = Some(find.fetch_statistics().await?),
+            None => {}
         }
 
         // Request one more result, to know whether there is a next page.
@@ -184,7 +201,10 @@ fn read_items(
         let next_token = match last.filter(|_| more && left != Some(0)) {
             Some(after) => {
                 let expires_at = Timestamp(router.env().now().0 + LIFETIME.as_millis() as u64);
-                Some(PageToken { expires_at, database, query, after, left, now }.seal(&key)?)
+                Some(
+                    PageToken { expires_at, database, query, after, left, now, statistics }
+                        .seal(&key)?,
+                )
             }
             None => None,
         };
