@@ -76,6 +76,7 @@ mod repairs;
 mod resharding;
 mod retries;
 mod rules;
+mod search;
 mod sessions;
 mod slow_disk;
 mod slow_links;

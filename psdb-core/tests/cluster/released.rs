@@ -16,6 +16,7 @@
 //! with entries in its log, and got a second data key then. Its `backup/` is encrypted too.
 //! Its `resharded/` has a database after a resharding, and was killed during that of another.
 //! Its `migrated/` has a database that has moved to another cluster, and one that is leaving.
+//! Its `search/` has a text index with version 1 of the analysis, and both kinds of vector indexes.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -411,6 +412,32 @@ async fn compressed_pages_and_packed_floats_are_read() -> Result<(), Error> {
     assert_eq!(notes.delete_many("lambda d: d['text'] == 'x' * 3000").await?.deleted, 1_500);
     cluster.client().compact().await?;
     check_vectors(&cluster.client().database("vectors")).await?;
+    cluster.close().await?;
+    check_files(&directory);
+    Ok(())
+}
+
+/// It has `examples/articles.ndjson`, and 300 texts in other scripts with wrong vectors.
+#[tokio::test]
+async fn search_indexes_are_read() -> Result<(), Error> {
+    let place = unpack("level-5/search.tar.xz");
+    let directory = place.path().join("search");
+    check_files(&directory);
+    let cluster = Cluster::open(&directory).await?;
+    let articles = cluster.client().database("articles");
+    articles.set_deny_full_scan(true).await?;
+    for (key, first) in [
+        ("search.bm25(d['text'], 'baking oven', 'english')", "bread"),
+        ("search.bm25(d['text'], '7 北京 КНИГА cafe', 'english')", "other-7"),
+        ("search.cosine(d['v'], [0, 0, 1])", "chips"),
+        ("search.cosine(d['v'], [-1, 1, 1], candidates=1)", "glacier"),
+    ] {
+        let best = articles.find_all().sort(format!("lambda d: {key}")).descending().limit(1);
+        let found: Vec<Document> = best.await?.try_collect().await?;
+        assert_eq!(found[0].id().as_str(), first, "{key}");
+    }
+    let others = "lambda d: search.matches(d['text'], '北京 книга', 'english')";
+    assert_eq!(articles.delete_many(others).await?.deleted, 300);
     cluster.close().await?;
     check_files(&directory);
     Ok(())

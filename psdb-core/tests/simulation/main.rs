@@ -11,6 +11,7 @@
 //! | `claims` | a named claim takes one job, however often it is sent |
 //! | `sweeps` | a named `update_many` or `delete_many` changes each document once, beside writers |
 //! | `queries` | an index returns what a scan returns |
+//! | `search` | so do text indexes and vector indexes, and scores are those of all shards |
 //! | `lookups` | a find by index, or a read of a busy client, shows no old version |
 //! | `holders` | a lock has one holder at a time, and its tokens grow, also with withdrawals and skips |
 //! | `catalog` | databases exist from their creation to their deletion |
@@ -48,6 +49,7 @@ mod random_documents;
 mod registers;
 mod repeater;
 mod resharding;
+mod search;
 mod slow_reader;
 mod sweeps;
 mod terms;
@@ -234,6 +236,9 @@ pub(crate) async fn mixed_workload(world: World) {
     let claims = if has_claims { Some(claims::Claims::start(&setting).await) } else { None };
     let sweeps = if has_sweeps { Some(sweeps::Sweeps::start(&setting).await) } else { None };
     let queries = if has_queries { queries::start(&setting).await } else { Vec::new() };
+    let has_searches = has_queries && world.random_below(2) == 0;
+    let mut searches =
+        if has_searches { Some(search::Searches::start(&setting).await) } else { None };
     let lookups = if has_lookups { lookups::start(&setting).await } else { Vec::new() };
     let holders = has_holders.then(|| holders::Holders::start(&setting));
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
@@ -265,6 +270,7 @@ pub(crate) async fn mixed_workload(world: World) {
     }
     for task in queries
         .into_iter()
+        .chain(searches.iter_mut().flat_map(|searches| std::mem::take(&mut searches.clients)))
         .chain(lookups)
         .chain(members)
         .chain(compactions)
@@ -309,6 +315,9 @@ pub(crate) async fn mixed_workload(world: World) {
     }
     if has_queries {
         queries::judge(&setting).await;
+    }
+    if let Some(searches) = searches {
+        searches.judge(&setting).await;
     }
     if changes {
         members::judge(&setting, &first_map).await;

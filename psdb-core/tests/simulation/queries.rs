@@ -190,7 +190,7 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
 }
 
 /// Whether a client may get this error because of another client or a fault.
-fn is_expected(error: &Error) -> bool {
+pub(crate) fn is_expected(error: &Error) -> bool {
     matches!(error, Error::DiskFull { .. })
         || matches!(error, Error::QueryLimit { limit } if limit.contains("cannot spill"))
         || error.is_not_found()
