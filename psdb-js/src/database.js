@@ -1,12 +1,17 @@
 // The calls of one database, each as its route of the HTTP API.
 
 import { documentsOf, follow } from "./feed.js";
+import { isComputed } from "./field.js";
 import { PsdbError, randomKey } from "./http.js";
 import { bind, checked, isLambda } from "./lambda.js";
+import { textField, textSearch, vectorSearch } from "./search.js";
 
 /** @import { Connection } from "./connection.js" */
 /** @import { CallOptions, ChangeOptions, Database, Lambda } from "./index.js" */
-/** @import { QueryOptions, Results, WriteOptions } from "./index.js" */
+/** @import { QueryOptions, Results, SearchOptions, WriteOptions } from "./index.js" */
+/** @import { Search } from "./search.js" */
+
+const SEARCH_LIMIT = 10;
 
 /** @param {string} name */
 export function databasePath(name) {
@@ -32,21 +37,21 @@ export function database(connection, name) {
     return connection.call({ ...request, ...more });
   }
 
-  /** @type {(route: string, body: object, field: string, options: CallOptions) => Results<any>} */
+  /**
+   * @param {string} route
+   * @param {object | (() => Promise<object>)} body a function is called by each loop
+   * @param {string} field
+   * @param {CallOptions} options
+   * @returns {Results<any>}
+   */
   function results(route, body, field, { signal }) {
     // A pipeline can end with a write.
     const reads = route === "query";
-    const request = {
-      method: "POST",
-      path: `${base}/${route}`,
-      body,
-      signal,
-      reads,
-      streams: true,
-    };
+    const request = { method: "POST", path: `${base}/${route}`, signal, reads, streams: true };
     return {
       async *[Symbol.asyncIterator]() {
-        for await (const line of connection.stream(request)) {
+        const sent = typeof body === "function" ? await body() : body;
+        for await (const line of connection.stream({ ...request, body: sent })) {
           if (line.ok) connection.warned(line);
           else yield line[field];
         }
@@ -57,6 +62,32 @@ export function database(connection, name) {
         return all;
       },
     };
+  }
+
+  /** @type {Database<T>["listIndexes"]} */
+  async function listIndexes({ signal } = {}) {
+    const request = { method: "GET", path: `${base}/indexes`, signal, reads: true };
+    return (await connection.call(request)).indexes;
+  }
+
+  /**
+   * Returns the documents of a search, or objects with a document and its `parts`.
+   * @param {() => Promise<Search>} prepare
+   * @param {object} parameters
+   * @param {SearchOptions} options
+   * @param {("score" | "spans")[]} parts
+   */
+  function found(prepare, parameters, options, ...parts) {
+    const { skip, limit = SEARCH_LIMIT, strict } = options;
+
+    async function body() {
+      const search = await prepare();
+      const { query, document } = search;
+      const fields = parts.map((part) => `, "${part}": ${search[part]}`).join("");
+      const select = fields ? `lambda ${document}: {"document": ${document}${fields}}` : undefined;
+      return { ...query, select, skip, limit, strict, parameters };
+    }
+    return results("query", body, parts.length ? "value" : "document", options);
   }
 
   return {
@@ -114,6 +145,53 @@ export function database(connection, name) {
         options,
       ),
 
+    search(words, options = {}) {
+      if (typeof words !== "string") throw new TypeError("the words of a search are one string");
+      const { language, anyWord } = options;
+      const { field, filter, parameters } = bind({
+        field: options.field === undefined ? undefined : checkedField(options.field),
+        filter: checked(options.filter),
+      });
+
+      async function prepare() {
+        const isComplete = field !== undefined && language !== undefined;
+        const indexes = isComplete ? [] : await listIndexes(options);
+        return textSearch(textField(indexes, field, language), "_words", { anyWord, filter });
+      }
+      const form = found.bind(null, prepare, { ...parameters, _words: words }, options);
+      return {
+        ...form(),
+        withScores: () => form("score"),
+        withSpans: () => form("score", "spans"),
+      };
+    },
+    nearest(given, vector, options = {}) {
+      const isFloats = vector instanceof Float32Array || vector instanceof Float64Array;
+      if (!isFloats && !Array.isArray(vector)) {
+        throw new TypeError("a vector is an array of numbers, a Float32Array or a Float64Array");
+      }
+      const { field, filter, parameters } = bind({
+        field: checkedField(given),
+        filter: checked(options.filter),
+      });
+      const search = vectorSearch(field, "_vector", { ...options, filter });
+      const values = { ...parameters, _vector: Array.from(vector) };
+      const form = found.bind(null, async () => search, values, options);
+      return { ...form(), withScores: () => form("score") };
+    },
+
+    async createIndex(given, options = {}) {
+      const { fields, parameters } = bind({ fields: [given].flat().map(checkedField) });
+      if (parameters) throw new TypeError("the lambda of an index cannot have a ${value}");
+      const { name, unique, background, text, vector, signs } = options;
+      const body = { index: { fields }, name, unique, background, text, vector, signs };
+      return (await write("POST indexes", body, options)).index;
+    },
+    listIndexes,
+    async dropIndex(name, options) {
+      await write("DELETE indexes/-", undefined, options, { query: { name } });
+    },
+
     async enableFeed(options = {}) {
       await write("PUT feed", { max_age_millis: options.maxAgeMillis }, options);
     },
@@ -130,6 +208,15 @@ export function database(connection, name) {
 function documentRoute(id) {
   if (typeof id !== "string") throw new TypeError(`an id is a string, and not ${typeof id}`);
   return `documents/${/^[.-]*$|[/\\\0]/.test(id) ? "-?id=" : ""}${encodeURIComponent(id)}`;
+}
+
+/**
+ * Returns a path or a lambda. A text that PSDB would take for a lambda would run as code.
+ * @param {string | Lambda} field
+ */
+function checkedField(field) {
+  if (isLambda(field) || (typeof field === "string" && !isComputed(field))) return field;
+  throw new TypeError("a field is a path such as made.country, or a lambda such as lambda`d: d.a`");
 }
 
 /** @param {object} patch */

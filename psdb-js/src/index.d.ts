@@ -9,6 +9,20 @@ export function connect(url: string | readonly string[], options?: ConnectOption
  */
 export function lambda(code: TemplateStringsArray, ...values: unknown[]): Lambda;
 
+/**
+ * Cuts a text into the parts that match and those between them. `spans` count code points, as PSDB
+ * does, so `text.slice` would be wrong after an emoji. The pieces are plain text, and none is empty.
+ */
+export function highlight(text: string, spans: readonly Span[]): Piece[];
+
+/** The start of a match and the position after it, in code points. */
+export type Span = readonly [start: number, end: number];
+
+export interface Piece {
+  text: string;
+  isMatch: boolean;
+}
+
 export interface Lambda {
   readonly code: readonly string[];
   readonly values: readonly unknown[];
@@ -97,6 +111,88 @@ export interface Results<R> extends AsyncIterable<R> {
   toArray(): Promise<R[]>;
 }
 
+/**
+ * A path such as `made.country`, or a lambda that computes the value. A name with a dot, or with a
+ * quote at its start, is written as a string of JSON: `JSON.stringify(name)` is right for any name.
+ */
+export type Field = string | Lambda;
+
+export interface SearchOptions extends Pick<QueryOptions, "signal" | "skip" | "strict"> {
+  /** A further condition. It applies before the limit. */
+  filter?: Lambda;
+  /** 10 by default. */
+  limit?: number;
+}
+
+export interface TextOptions extends SearchOptions {
+  /**
+   * By default that of the only text index, or the whole document if there is none. With several
+   * text indexes, a search without it fails with `INVALID_REQUEST`.
+   */
+  field?: Field;
+  /** For stemming, such as "english". By default that of the text index on the field, or "none". */
+  language?: string;
+  /** One of the words is enough. Otherwise a document needs all. */
+  anyWord?: boolean;
+}
+
+export type Metric = "cosine" | "dot" | "distance";
+
+export interface NearestOptions extends SearchOptions {
+  /** "cosine" by default. */
+  metric?: Metric;
+  /** Makes the result approximate: an index of signs chooses this many documents to be ranked. */
+  candidates?: number;
+}
+
+export interface Scored<T> {
+  document: Stored<T>;
+  /** BM25, or the value of the metric. */
+  score: number;
+}
+
+/** The documents of a search, the best first. */
+export interface SearchResults<T> extends Results<Stored<T>> {
+  withScores(): Results<Scored<T>>;
+}
+
+export interface TextResults<T> extends SearchResults<T> {
+  /** Adds the places of the words, for `highlight`. There are none unless the field is a string. */
+  withSpans(): Results<Scored<T> & { spans: Span[] }>;
+}
+
+/** A search index has one of these, and one field. It is not unique. */
+export interface SearchKind {
+  /** A text index with the stemming of this language: "english", "en", or "none". */
+  text?: string;
+  /** An index for the exact search among vectors with this many dimensions. */
+  vector?: number;
+  /** The same for the approximate search, with `candidates`. */
+  signs?: number;
+}
+
+export interface IndexOptions extends WriteOptions, SearchKind {
+  /** By default the fields, or `FIELD:text`, `FIELD:vector` or `FIELD:signs`. */
+  name?: string;
+  unique?: boolean;
+  /** Returns before the index is built. Use it if that can take longer than `timeoutMillis`. */
+  background?: boolean;
+}
+
+export interface Index extends SearchKind {
+  name: string;
+  /** Paths, or the texts of lambdas. */
+  fields: string[];
+  state: "building" | "ready";
+  entries: number;
+  /** The progress of its build. */
+  documents_done: number;
+  documents: number;
+  unique: boolean;
+  only_if?: string;
+  waits_for_space?: string;
+}
+
 export interface FeedOptions extends CallOptions {
   filter?: Lambda;
   /** Starts after the batch with this token. */
@@ -158,6 +254,25 @@ export interface Database<T> {
     steps: readonly object[],
     options?: CallOptions & { strict?: boolean; pipelines?: readonly object[] },
   ): Results<V>;
+
+  /**
+   * Finds the documents with these words, ranked by BM25. The words can have `"a phrase"`,
+   * `prefix*`, `-word` and `or`, and no text is a syntax error. Unless `field` and `language` are
+   * both given, each loop first reads the list of indexes.
+   */
+  search(words: string, options?: TextOptions): TextResults<T>;
+  /** Finds the documents whose array in `field` is nearest to `vector`. */
+  nearest(
+    field: Field,
+    vector: readonly number[] | Float32Array | Float64Array,
+    options?: NearestOptions,
+  ): SearchResults<T>;
+
+  /** A list of fields makes one index on all of them. A lambda here cannot have a `${value}`. */
+  createIndex(field: Field | readonly Field[], options?: IndexOptions): Promise<Index>;
+  /** Returns all indexes, in the order of their creation. */
+  listIndexes(options?: CallOptions): Promise<Index[]>;
+  dropIndex(name: string, options?: WriteOptions): Promise<void>;
 
   /** Switches on the feed, which `changes` and `live` need. */
   enableFeed(options?: WriteOptions & { maxAgeMillis?: number }): Promise<void>;

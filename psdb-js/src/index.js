@@ -3,3 +3,4 @@
 export { connect } from "./client.js";
 export { PsdbError } from "./http.js";
 export { lambda } from "./lambda.js";
+export { highlight } from "./search.js";
