@@ -16,11 +16,12 @@ const MAX_LENGTH = 4000;
 
 const GLOBALS = `len( min( max( sum( any( all( abs( round( sorted( reversed( isinstance( enumerate(
   zip( map( filter( range( str( int( float( bool( list( dict( set( tuple( type( datetime date
-  timedelta( timezone math re now True False None`;
+  timedelta( timezone math re search now True False None`;
 
 const MODULES = new Map(
   Object.entries({
     re: "search( match( fullmatch( findall( sub( I M S",
+    search: "matches( bm25( relevance( spans( words( cosine( dot( distance(",
     datetime: "fromisoformat( strptime( fromtimestamp( utcfromtimestamp( now( utcnow( min max",
     date: "fromisoformat( fromtimestamp( today( min max",
     timezone: "utc",

@@ -22,6 +22,7 @@ import { emptyState } from "./notices.js";
 import { pipelineTab } from "./pipeline-tab.js";
 import { planTab } from "./plan-tab.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
+import { searchTab } from "./search-tab.js";
 import { may } from "./session.js";
 
 /** @import { Database, Description } from "./messages.js" */
@@ -41,6 +42,7 @@ import { may } from "./session.js";
 /** @type {{ id: string, title: string, create: (context: Context) => Tab }[]} */
 const TABS = [
   { id: "", title: "Documents", create: documentsTab },
+  { id: "search", title: "Search", create: searchTab },
   { id: "chart", title: "Chart", create: chartTab },
   { id: "pipeline", title: "Pipeline", create: pipelineTab },
   { id: "plan", title: "Plan", create: planTab },

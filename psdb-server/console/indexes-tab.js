@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { badge, button, meter, table } from "./controls.js";
 import { h, patch } from "./dom.js";
-import { number } from "./format.js";
+import { counted, number } from "./format.js";
 import { icon } from "./icons.js";
 import { askDropIndex, askIndex } from "./index-dialogs.js";
 import { poll } from "./loading.js";
@@ -39,6 +39,7 @@ export function indexesTab(context) {
         " ",
         index.unique && badge(index.only_if ? `unique where ${index.only_if}` : "unique"),
       ],
+      kindOf(index),
       index.fields.map((field) => badge(field)),
       index.state === "ready"
         ? badge("ready", "good")
@@ -55,7 +56,7 @@ export function indexesTab(context) {
     patch(
       content,
       rows.length
-        ? table("Indexes", ["Name", "Fields", "State", "Entries", ""], rows, [3, 4])
+        ? table("Indexes", ["Name", "Kind", "Fields", "State", "Entries", ""], rows, [4, 5])
         : emptyState(
             "index",
             "No indexes yet",
@@ -71,4 +72,11 @@ export function indexesTab(context) {
     allowed && button([icon("plus"), "New index"], () => askIndex(context, false, reload)),
   );
   return { element: h("div", "stack", toolbar, content), reload };
+}
+
+/** @param {Index} index */
+function kindOf({ text, vector, signs }) {
+  if (text) return `text, ${text === "none" ? "no stemming" : text}`;
+  if (vector) return `vector, ${counted(vector, "dimension")}`;
+  return signs ? `signs, ${counted(signs, "dimension")}` : "values";
 }

@@ -4,7 +4,7 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 
 const KEYS = [
-  ["/", "Go to the filter"],
+  ["/", "Go to the filter, or to the words of a search"],
   ["Enter", "Run the query, or open the document"],
   ["↓", "Show or choose completions"],
   ["Tab", "Take the completion"],

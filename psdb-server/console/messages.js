@@ -10,7 +10,8 @@
  * @typedef {{ message: string, reason?: string, outcome?: string, field?: string,
  *   column?: number, code?: string, retryable?: boolean }} Failure
  * @typedef {{ name: string, fields: string[], state: string, entries: number, unique: boolean,
- *   documents_done: number, documents: number, only_if?: string, waits_for_space?: string }} Index
+ *   documents_done: number, documents: number, only_if?: string, waits_for_space?: string,
+ *   text?: string, vector?: number, signs?: number }} Index
  * @typedef {{ name: string, state: string, shards: number[], indexes: Index[], documents: number,
  *   bytes: number }} Database
  * @typedef {{ field: string, age_millis?: number, unit?: string }} Expiry

@@ -114,13 +114,14 @@ function box({
   step,
   text,
   advice,
+  advised_field: field,
   estimated_documents: expected,
   documents_read: read,
   results = 0,
   skipped,
 }) {
-  // The advice and the counts have their own places.
-  let detail = advice ? text.replace(`; ${advice}`, "") : text;
+  // The counts have their own place, and so has the advice of an index on values.
+  let detail = field !== undefined ? text.replace(`; ${advice}`, "") : text;
   if (read !== undefined) detail = detail.replace(/; [^;]*$/, "");
   if (detail.startsWith(step)) detail = detail.slice(step.length).replace(/^:? /, "");
 

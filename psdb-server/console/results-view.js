@@ -138,7 +138,11 @@ function sortLink(name) {
 
 /** @param {JsonObject} stored */
 function documentLink(stored) {
-  const id = String(stored.get("_id"));
+  return linkToDocument(String(stored.get("_id")));
+}
+
+/** @param {string} id */
+export function linkToDocument(id) {
   return h(
     "a",
     {
