@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use psdb_core::client::{Constraints, DatabaseSummary, Expiry, ExpiryInfo, IndexInfo, TimeUnit};
+use psdb_core::client::{
+    Constraints, DatabaseSummary, Expiry, ExpiryInfo, IndexInfo, SearchKind, TimeUnit,
+};
 use psdb_core::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, IndexState, ShardStats};
 
 use crate::proto::v1;
@@ -67,6 +69,15 @@ pub fn from_indexes(indexes: &[IndexInfo], constraints: &Constraints) -> Vec<v1:
         v1::Index { unique: unique.is_some(), only_if, ..from_index_info(index) }
     };
     indexes.iter().map(encode).collect()
+}
+
+/// Marks an encoded index as a search index of this kind.
+pub fn set_search_kind(index: &mut v1::Index, kind: SearchKind) {
+    match kind {
+        SearchKind::Text(language) => index.text = Some(language.name().to_owned()),
+        SearchKind::Vector(dimensions) => index.vector = Some(dimensions),
+        SearchKind::Signs(dimensions) => index.signs = Some(dimensions),
+    }
 }
 
 /// Encodes the constraints of a database.

@@ -1,12 +1,13 @@
 //! `DatabaseService`: creates, lists, changes and deletes databases, their indexes and their
 //! constraints. The shards build the indexes themselves.
 
-use psdb::client::TimeUnit;
+use psdb::FieldPath;
+use psdb::client::{Language, SearchKind, TimeUnit};
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_server::DatabaseService;
 use psdb::protocol::{Need, Operation};
 use psdb::wire::database;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 use super::{Answer, Api, failed, fields};
 
@@ -153,6 +154,7 @@ impl DatabaseService for Api {
             return Err(fields::failed_in(&psdb::Error::InvalidRequest { reason }, "background"));
         }
 
+        let kind = search_kind(&request)?;
         let indexed = request.index.unwrap_or_default().fields;
         let mut creation =
             client.database(&request.database).create_index_on(indexed.clone()).exact_outcome();
@@ -168,11 +170,22 @@ impl DatabaseService for Api {
         if let Some(filter) = &request.only_if {
             creation = creation.only_if(filter);
         }
-        let created = creation.await.map_err(|error| fields::failed_index(&error, &indexed))?;
+        creation = match kind {
+            None => creation,
+            Some(SearchKind::Text(language)) => creation.text(language.name()),
+            Some(SearchKind::Vector(dimensions)) => creation.vector(dimensions),
+            Some(SearchKind::Signs(dimensions)) => creation.signs(dimensions),
+        };
+        let created =
+            creation.await.map_err(|error| fields::failed_index(&error, &indexed, kind))?;
+
         let (unique, only_if) = (request.unique, request.only_if);
-        let index = Some(v1::Index { unique, only_if, ..database::from_index_info(&created) });
+        let mut index = v1::Index { unique, only_if, ..database::from_index_info(&created) };
+        if let Some(kind) = kind {
+            database::set_search_kind(&mut index, kind);
+        }
         let note = client.database(&request.database).index_note(&indexed).await;
-        Ok(Response::new(v1::CreateIndexResponse { index, note }))
+        Ok(Response::new(v1::CreateIndexResponse { index: Some(index), note }))
     }
 
     async fn list_indexes(
@@ -184,6 +197,12 @@ impl DatabaseService for Api {
         let indexes = database.list_indexes().await.map_err(fields::failed)?;
         let constraints = database.constraints().await.map_err(fields::failed)?;
         let mut indexes = database::from_indexes(&indexes, &constraints);
+        for search in database.search_indexes().await.map_err(fields::failed)? {
+            if let Some(index) = indexes.iter_mut().find(|it| it.name == search.name.as_str()) {
+                database::set_search_kind(index, search.kind);
+            }
+        }
+
         let is_building = |index: &v1::Index| index.state() == v1::IndexState::Building;
         if indexes.iter().any(is_building) {
             let full = database.lack_of_space().await.map(|full| full.to_string());
@@ -263,7 +282,7 @@ impl DatabaseService for Api {
 
 /// The status of a request whose only argument is a number of shards.
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
-pub(super) fn failed_in_shards(error: psdb::Error) -> tonic::Status {
+pub(super) fn failed_in_shards(error: psdb::Error) -> Status {
     let is_invalid = matches!(error, psdb::Error::InvalidRequest { .. });
     psdb::wire::status::from_error_in(&error, is_invalid.then_some("shards"))
 }
@@ -281,4 +300,37 @@ fn resharding_of(state: psdb::client::Resharding) -> v1::Resharding {
         Resharding::Switching { shards } => of(State::Switching, shards),
         Resharding::Aborted { reason } => v1::Resharding { reason, ..of(State::Aborted, 0) },
     }
+}
+
+/// The kind of search index that a request asks for; `None` for another index.
+fn search_kind(request: &v1::CreateIndexRequest) -> Result<Option<SearchKind>, Status> {
+    let refuse = |reason: &str, field| {
+        Err(fields::failed_in(&psdb::Error::InvalidRequest { reason: reason.into() }, field))
+    };
+    let kind = match (&request.text, request.vector, request.signs) {
+        (None, None, None) => return Ok(None),
+        (Some(language), None, None) => SearchKind::Text(
+            Language::named(language).map_err(|error| fields::failed_in(&error, "text"))?,
+        ),
+        (None, Some(dimensions), None) => SearchKind::Vector(dimensions),
+        (None, None, Some(dimensions)) => SearchKind::Signs(dimensions),
+        (_, _, signs) => {
+            let last = if signs.is_some() { "signs" } else { "vector" };
+            return refuse("an index has at most one of 'text', 'vector' and 'signs'", last);
+        }
+    };
+
+    if request.unique {
+        return refuse("a search index cannot be unique", "unique");
+    }
+    if request.only_if.is_some() {
+        return refuse("only a unique index has a condition", "only_if");
+    }
+    let is_list = |field: &str| FieldPath::split_list(field).is_ok_and(|it| it.len() > 1);
+    let is_one = |index: &v1::IndexFields| matches!(&index.fields[..], [field] if !is_list(field));
+    if !request.index.as_ref().is_some_and(is_one) {
+        let reason = "a search index has one field; a lambda can return the texts of several";
+        return refuse(reason, "index.fields");
+    }
+    Ok(Some(kind))
 }

@@ -8,10 +8,11 @@
 
 use std::borrow::Cow;
 
+use psdb::client::SearchKind;
 use psdb::operations::GroupSpec;
 use psdb::proto::v1;
 use psdb::protocol::{AccessChange, IndexDefinition};
-use psdb::query::lambda;
+use psdb::query::{Program, lambda};
 use psdb::wire::status;
 use psdb::{Code, Error, FieldPath, Limits};
 use tonic::{Response, Status};
@@ -233,7 +234,13 @@ impl Fields {
         let has_it = |text: &str| {
             [values.bind_to(text).err(), values.fill(text).err()].contains(&Some(error.clone()))
         };
+        // Only a query accepts `search.bm25`, and the request may be none.
+        let is_refused = |text: &str| {
+            let texts = [Some(text.to_owned()), values.fill(text).ok()];
+            texts.iter().flatten().any(|text| Program::compile(text).err().as_ref() == Some(error))
+        };
         let found = self.lambdas.iter().find(|(_, text)| has_it(text));
+        let found = found.or_else(|| self.lambdas.iter().find(|(_, text)| is_refused(text)));
 
         // A node of an earlier release may refuse a lambda that this one accepts.
         found.or(self.lambdas.first()).map(|(field, _)| &**field)
@@ -257,11 +264,25 @@ pub(super) fn failed_database(error: &Error, request: &v1::CreateDatabaseRequest
 }
 
 /// Turns an error of `CreateIndex` into a status.
-pub(super) fn failed_index(error: &Error, fields: &[String]) -> Status {
-    match wrong_in_index(error, Some("index"), fields) {
-        Some(field) => failed_in(error, &format!("index.{field}")),
-        None if matches!(error, Error::InvalidQuery { .. }) => failed_in(error, "only_if"),
-        None => Fields::default().status(error),
+pub(super) fn failed_index(error: &Error, fields: &[String], kind: Option<SearchKind>) -> Status {
+    if let Some(field) = wrong_in_index(error, Some("index"), fields) {
+        return failed_in(error, &format!("index.{field}"));
+    }
+    let is_wrong = |dimensions| !(1..=Limits::VECTOR_ELEMENTS).contains(&dimensions);
+    match (error, kind) {
+        (Error::InvalidQuery { .. }, None) => failed_in(error, "only_if"),
+        (Error::InvalidQuery { .. }, Some(_)) => failed_in(error, "index.fields[0]"),
+        (Error::InvalidRequest { .. }, Some(SearchKind::Vector(dimensions)))
+            if is_wrong(dimensions) =>
+        {
+            failed_in(error, "vector")
+        }
+        (Error::InvalidRequest { .. }, Some(SearchKind::Signs(dimensions)))
+            if is_wrong(dimensions) =>
+        {
+            failed_in(error, "signs")
+        }
+        _ => Fields::default().status(error),
     }
 }
 

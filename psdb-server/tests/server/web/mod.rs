@@ -5,6 +5,7 @@
 mod documents;
 mod feeds;
 mod guards;
+mod search;
 mod standards;
 mod streams;
 
