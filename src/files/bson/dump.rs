@@ -14,6 +14,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use super::text_index::{self, TextIndex};
 use super::{field, partial_filter};
 use crate::duration::age;
 use crate::files::document::stored_path;
@@ -40,6 +41,8 @@ pub(crate) struct Collection {
     /// The database for its documents; `None` is the current one.
     pub(crate) database: Option<String>,
     pub(crate) indexes: Vec<DumpIndex>,
+    /// MongoDB allows only one.
+    pub(crate) text_index: Option<TextIndex>,
     /// What is not the same here, for the user.
     pub(crate) remarks: Vec<String>,
     /// Whether its documents are not imported.
@@ -208,6 +211,15 @@ fn indexes(metadata: &Value) -> Collection {
             continue;
         }
 
+        let remark = |text: &String| format!("the index '{name}' {text}");
+        if found.text_index.is_none()
+            && let Some((index, differences)) = text_index::read(index, name)
+        {
+            found.remarks.extend(differences.iter().map(remark));
+            found.text_index = Some(index);
+            continue;
+        }
+
         let is_ordered = key.iter().all(|(field, order)| {
             matches!(order, Value::Int(_) | Value::Float(_)) && !field.contains('$')
         });
@@ -218,8 +230,7 @@ fn indexes(metadata: &Value) -> Collection {
             continue;
         }
         let (index, differences) = ordered_index(index, name, fields);
-        let remarks = differences.iter().map(|text| format!("the index '{name}' {text}"));
-        found.remarks.extend(remarks);
+        found.remarks.extend(differences.iter().map(remark));
         found.indexes.push(index);
     }
     // Of several on the same fields only the first is created, unless they have conditions.

@@ -10,6 +10,7 @@ pub(crate) mod archive;
 pub(crate) mod dump;
 pub(crate) mod folder;
 mod partial_filter;
+pub(crate) mod text_index;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -251,3 +251,66 @@ async fn an_import_of_only_documents_creates_nothing_that_an_archive_names() {
         assert_eq!(client.list_databases().await.expect("a list").len(), databases, "{ended:?}");
     }
 }
+
+/// The metadata of a text index as MongoDB writes it, after the `other` indexes.
+fn with_text_index(other: &str, weights: &str, language: &str) -> String {
+    format!(
+        r#"{{"indexes": [{other} {{"v": 2, "key": {{"_fts": "text", "_ftsx": 1}}, "name": "words",
+        "weights": {{{weights}}}, "default_language": "{language}", "textIndexVersion": 3}}]}}"#
+    )
+}
+
+#[test]
+fn a_text_index_keeps_its_fields_and_its_language() {
+    let both = r#"lambda d: [d.get("a"), d.get("b")]"#;
+    for (weights, language, expected, remark) in [
+        (r#""a": 1"#, "de", ("a", "german"), ""),
+        (r#""$**": 1"#, "none", ("lambda d: d", "none"), ""),
+        (r#""a": 1, "b": {"$numberInt": "1"}"#, "english", (both, "english"), ""),
+        (r#""a": 5, "b": 1"#, "english", (both, "english"), "same weight"),
+        (r#""a.b": 1"#, "english", ("a.b", "english"), "has an array"),
+        (r#""a": 1"#, "klingon", ("a", "none"), "no stemming"),
+    ] {
+        let metadata = with_text_index("", weights, language);
+        let found = Dumped::new("shop".into(), "users".into(), &metadata).collection;
+        let index = found.text_index.expect(weights);
+        assert_eq!((index.field.as_str(), index.language.name()), expected);
+        assert_eq!((found.indexes.len(), found.remarks.is_empty()), (0, remark.is_empty()));
+        assert!(found.remarks.concat().contains(remark), "{:?}", found.remarks);
+    }
+}
+
+#[tokio::test]
+async fn a_search_index_does_not_hide_an_index_of_a_dump() {
+    let cluster = crate::Cluster::memory().await.expect("a cluster");
+    let client = cluster.client();
+    client.create_database("users").await.expect("a database");
+    let users = client.database("users");
+    users.create_index("a").vector(2).await.expect("an index");
+
+    let ordinary = r#"{"key": {"a": 1}, "name": "a_1"}, {"key": {"b": 1}, "name": "a:vector"},"#;
+    let metadata = with_text_index(ordinary, r#""a": 1, "b": 1"#, "english");
+    let listed = doc! { "db": "shop", "collection": "users", "metadata": metadata, "size": 0 };
+    let (mark, version) = (vec![0x6d, 0xe2, 0x99, 0x81], bytes(&doc! { "version": "0.1" }));
+    let archive = [mark, version, bytes(&listed), vec![0xff; 4]].concat();
+
+    // The second import finds the indexes of the first.
+    for _ in 0..2 {
+        let mut notes = Vec::new();
+        let import = crate::files::Import::from_reader(Cursor::new(archive.clone()));
+        let import = import.on_event(|event| {
+            if let crate::files::ImportEvent::Note { text, .. } = event {
+                notes.push(text);
+            }
+        });
+        let ended = import.run(&client, None).await;
+        assert_eq!(notes, ["the index 'a:vector' is left out: a search index has its name"]);
+
+        let all = users.list_indexes().await.expect("a list");
+        let names: Vec<_> = all.iter().map(|index| index.name.as_str()).collect();
+        assert_eq!(names, ["a:vector", "a_1", "words"], "{ended:?}");
+        let search = users.search_indexes().await.expect("a list");
+        let kinds: Vec<_> = search.iter().map(|index| index.kind.to_string()).collect();
+        assert_eq!(kinds, ["vector=2", "text=english"]);
+    }
+}

@@ -7,10 +7,11 @@
 
 use super::ImportEvent;
 use super::report::ImportTally;
-use crate::client::UniqueValues;
+use crate::client::{SearchKind, UniqueValues};
 use crate::files::FileError;
 use crate::files::batches::DocumentBatch;
 use crate::files::bson::dump::{Collection, DumpIndex};
+use crate::files::bson::text_index::TextIndex;
 use crate::{Client, Code, Database, Error};
 
 /// The databases that an import writes.
@@ -99,7 +100,7 @@ impl<'a> ImportDatabases<'a> {
     pub(super) fn note_unfinished(&self, report: &mut ImportTally<'_>) {
         for (database, index) in &self.later {
             let remark = "does not refuse equal values until the import is complete";
-            report.send(note(database, index, remark));
+            report.send(note(database, &index.name, remark));
         }
     }
 
@@ -131,6 +132,14 @@ impl<'a> ImportDatabases<'a> {
             }
             create_index(&database, &index, report).await?;
         }
+        if let Some(index) = &collection.text_index {
+            if self.only_documents {
+                let remark = "is left out: this import creates no indexes";
+                report.send(note(&database, &index.name, remark));
+            } else {
+                create_text_index(&database, index, report).await?;
+            }
+        }
         for text in collection.remarks {
             report.send(ImportEvent::Note { database: Some(database.name().to_owned()), text });
         }
@@ -158,7 +167,7 @@ async fn is_unique_already(database: &Database, index: &DumpIndex) -> Result<boo
         .any(|it| it.is_ready && it.fields == index.fields && it.condition == index.condition))
 }
 
-/// Creates an index of a dump as an ordinary one, unless its fields have an index.
+/// Creates an index of a dump as an ordinary one, unless its fields have one.
 async fn create_index(
     database: &Database,
     index: &DumpIndex,
@@ -170,13 +179,45 @@ async fn create_index(
     }
 
     let existing = database.list_indexes().await?;
-    if existing.iter().any(|it| it.fields == index.fields) {
+    let search = database.search_indexes().await?;
+    let mut ordinary =
+        existing.iter().filter(|it| search.iter().all(|other| other.name != it.name));
+    if ordinary.any(|it| it.fields == index.fields) {
+        return Ok(());
+    }
+    if search.iter().any(|it| it.name.as_str() == index.name) {
+        report.send(note(database, &index.name, "is left out: a search index has its name"));
         return Ok(());
     }
     match database.create_index_on(&index.fields).exported().name(&index.name).background().await {
         Ok(_) | Err(Error::IndexExists { .. }) => {}
         Err(error) if error.code() == Code::InvalidArgument => {
-            report.send(note(database, index, &format!("is left out: {error}")));
+            report.send(note(database, &index.name, &format!("is left out: {error}")));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+/// Creates the text index of a dump, unless its field has one. The documents are imported without
+/// it if it is refused, as by an older cluster or for a user who may only write.
+async fn create_text_index(
+    database: &Database,
+    index: &TextIndex,
+    report: &mut ImportTally<'_>,
+) -> Result<(), Error> {
+    let TextIndex { name, field, language } = index;
+    let existing = database.search_indexes().await?;
+    let mut texts = existing.iter().filter(|it| matches!(it.kind, SearchKind::Text(_)));
+    if texts.any(|it| it.field == *field || it.name.as_str() == name) {
+        return Ok(());
+    }
+
+    let request = database.create_index(field).exported().text(language.name()).name(name);
+    match request.background().await {
+        Ok(_) => {}
+        Err(error) if is_refusal_of_index(&error) || !error.is_retryable() => {
+            report.send(note(database, name, &format!("is left out: {error}")));
         }
         Err(error) => return Err(error),
     }
@@ -199,7 +240,7 @@ async fn make_unique(
         Ok(_) => {}
         Err(error) if is_refusal_of_index(&error) => {
             let remark = format!("does not refuse equal values here: {error}");
-            report.send(note(database, index, &remark));
+            report.send(note(database, &index.name, &remark));
         }
         Err(error) => return Err(error),
     }
@@ -212,7 +253,7 @@ fn is_refusal_of_index(error: &Error) -> bool {
         || error.code() == Code::InvalidArgument
 }
 
-fn note(database: &Database, index: &DumpIndex, remark: &str) -> ImportEvent {
-    let text = format!("the index '{}' {remark}", index.name);
+fn note(database: &Database, index: &str, remark: &str) -> ImportEvent {
+    let text = format!("the index '{index}' {remark}");
     ImportEvent::Note { database: Some(database.name().to_owned()), text }
 }
