@@ -125,15 +125,13 @@ impl Failure {
             error: Error::InvalidQuery { column, .. }, lambda, hint, ..
         } = &mut self
         {
-            // The column is that of one lambda, which is the first that is not valid.
+            // The database counts the column in the text with the values as constants, if they fit.
+            let filled = |text: &str| parameters.fill(text).ok().filter(|it| fails_at(it, *column));
+            // It is that of one lambda, which is the first that is not valid.
             let wrong = lambdas.iter().find(|text| parameters.bind_to(text).is_err());
             let text = wrong.or(lambdas.first().filter(|_| lambdas.len() == 1));
-            // The database counts it in the text with the values as constants, if they fit there.
-            let filled = text.and_then(|text| parameters.fill(text).ok()).filter(|filled| {
-                let error = Program::compile(filled).err();
-                matches!(error, Some(Error::InvalidQuery { column: at, .. }) if at == *column)
-            });
-            *lambda = filled.or_else(|| text.cloned());
+            let text = text.or_else(|| lambdas.iter().find(|text| filled(text).is_some()));
+            *lambda = text.map(|text| filled(text).unwrap_or_else(|| text.clone()));
             if wrong.is_some_and(|text| ends_with_options(text)) {
                 *hint = Some("put the lambda in quotes when something follows it");
             }
@@ -310,6 +308,14 @@ impl Failure {
             _ => Vec::new(),
         }
     }
+}
+
+/// Whether a lambda has a mistake at this column: in a query, or in a place without `search.bm25`.
+fn fails_at(lambda: &str, column: u32) -> bool {
+    let errors = [Parameters::default().bind_to(lambda).err(), Program::compile(lambda).err()];
+    errors
+        .iter()
+        .any(|it| matches!(it, Some(Error::InvalidQuery { column: at, .. }) if *at == column))
 }
 
 /// Whether a text is a lambda with options behind it. A lambda without quotes goes to the end of

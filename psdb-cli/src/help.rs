@@ -56,6 +56,7 @@ const GROUPS: [(&str, &[&str]); 12] = [
         "Queries",
         &[
             "query",
+            "search",
             "from",
             "readall",
             "count",
@@ -142,12 +143,12 @@ pub(crate) const EXIT_CODES: &str = "0 done, 1 failed, 2 usage, 3 not found, 4 c
     130 interrupted.";
 
 /// The commands that can follow `snapshot`.
-pub(crate) const SNAPSHOT_COMMANDS: [&str; 8] =
-    ["count", "describe", "distinct", "export", "from", "group", "query", "readall"];
+pub(crate) const SNAPSHOT_COMMANDS: [&str; 9] =
+    ["count", "describe", "distinct", "export", "from", "group", "query", "readall", "search"];
 
 /// The commands that can follow `stale` and its age.
-pub(crate) const STALE_COMMANDS: [&str; 8] =
-    ["count", "describe", "distinct", "from", "group", "query", "read", "readall"];
+pub(crate) const STALE_COMMANDS: [&str; 9] =
+    ["count", "describe", "distinct", "from", "group", "query", "read", "readall", "search"];
 
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
@@ -240,6 +241,28 @@ A result on which a lambda raises an exception is skipped; with 'strict' that is
   from flights join airports on origin group airports.state count
   from films where 'lambda d: d[\"year\"] < 1960' sort year desc, title";
 
+const SEARCH: &str = "\
+WORDS go to the end of the line, and a document needs all of them. \"dark knight\" is a phrase, \
+bat* a prefix, -robin excludes a word, and 'or' stands between alternatives. Any text is valid. \
+Results are sorted by BM25. 'index create FIELD text' makes the search fast.
+
+Options stand before the words. After '--' everything is a word. A LAMBDA needs quotes here.
+
+  --in FIELD       a field or a lambda; the default is that of the text index, or else all fields
+  --language NAME  the stemming, such as english or none; the default is that of the index
+  --any            one of the words is enough
+  --where LAMBDA   only documents that match this too
+  --select LAMBDA  show this value instead of the document
+  --skip N         leave out the best N results
+  --limit N        show N results, not 10
+
+  search \"dark knight\" bat* -robin
+  search --in Title --limit 3 don't stop
+  search --where 'lambda d: d[\"year\"] < 1960' --select 'lambda d: d[\"Title\"]' samurai
+
+In a system shell, one argument is the whole text: psdb -d films search -- \"$WORDS\". Among \
+several arguments, one with a space is a phrase.";
+
 /// Every command.
 pub(crate) const TOPICS: &[HelpTopic] = &[
     topic(
@@ -268,7 +291,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "index",
-        "index create FIELD[,FIELD] [name=NAME] [--no-wait] [unique [where LAMBDA]] | list | drop NAME",
+        "index create FIELD[,FIELD] [name=NAME] [--no-wait] [unique [where LAMBDA] | text[=LANGUAGE] | vector=N | signs=N] | list | drop NAME",
         "create, list or delete indexes, which make queries on a field faster",
         "A field is a path such as addr.city; the last one may be a lambda. \
          If its value is an array, the index has each element. \
@@ -278,7 +301,12 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
          fields.\n\n\
          With 'unique', no two documents can have the same value. A document without the field, or \
          one that does not match 'where', is exempt. If documents have the same value already, they \
-         are listed, and the index is not created.\n\n  \
+         are listed, and the index is not created.\n\n\
+         With 'text' the index makes 'search' fast. A LANGUAGE, such as english or de, also finds \
+         other forms of a word. 'vector=N' is for the nearest arrays of N numbers, and 'signs=N' \
+         for an approximate answer. Each of these has one field or lambda, and a name such as \
+         Title:text.\n\n  \
+         index create Title text=english\n  index create embedding vector=384\n  \
          index create Director\n  index create email unique where lambda d: d[\"active\"]\n  index create 'Major Genre,IMDB Rating' name=genre\n  \
          index create 'addr.\"zip.code\"'\n  \
          index create 'lambda d: d[\"Title\"].lower()' name=title\n  index drop genre",
@@ -423,6 +451,12 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         ),
     ),
     topic(
+        "search",
+        "search [OPTION ...] [--] WORDS",
+        "show the documents that have these words, the best ten first",
+        SEARCH,
+    ),
+    topic(
         "from",
         "from SOURCE [STEP ...] [strict] [to FILE [--format ndjson|json|csv|tsv|parquet] [--for-spreadsheets]]",
         "run a pipeline on a database or a file: filter, join, group, rank and sort",
@@ -430,13 +464,13 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "explain",
-        "explain [analyze] LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] | [analyze] from SOURCE [STEP ...]",
+        "explain [analyze] LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] | [analyze] from SOURCE [STEP ...] | [analyze] search [OPTION ...] WORDS",
         "show how a query would be run, or run it with 'analyze' and show what it did",
         "The plan is a tree with the last step first. Shards with the same plan are one branch. With \
          'analyze' the query runs on every shard. The answer then shows what was read, how many \
          results there were and how long it took, but not the results.\n\n  \
          explain lambda d: d[\"Director\"] == \"Steven Spielberg\"\n  \
-         explain analyze from films group Director count",
+         explain analyze from films group Director count\n  explain search dark knight",
     ),
     topic(
         "count",
@@ -524,8 +558,9 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "stale DURATION COMMAND",
         "read from any replica whose data is at most this old",
         "Such reads spread over all replicas, and most need no majority. COMMAND is count, describe, \
-         distinct, from, group, query, read or readall. A note says how old the answer may be; with \
-         -o json that is age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
+         distinct, from, group, query, read, readall or search. A note says how old the answer may \
+         be; with -o json that is age_millis. A transaction has no stale reads.\n\n  \
+         stale 5s read a1\n  stale 1m count",
     ),
     topic(
         "replace",
@@ -586,7 +621,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "run a query or an export that sees a consistent snapshot of all shards",
         "Without it, a query on a cluster sees a separate snapshot of each shard, and so it can \
          see a part of a transaction. COMMAND is count, describe, distinct, export, from, group, \
-         query or readall.\n\n  \
+         query, readall or search.\n\n  \
          snapshot group 'lambda d: 0' sum 'lambda d: d[\"balance\"]'\n  snapshot export bank.ndjson",
     ),
     topic(

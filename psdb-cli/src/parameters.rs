@@ -10,10 +10,10 @@
 //! limits of a text. Only a constraint, which is stored as a text, and a check of a backup get them
 //! as constants.
 
-use psdb::Value;
 use psdb::operations::{Edit, GroupSpec, Patch, QuerySpec, WriteSpec};
 use psdb::query::expr::Expr;
 use psdb::query::{Aggregate, Lambda, Parameters};
+use psdb::{FieldPath, Value};
 
 use crate::command::{Backup, Command, Constraint, Index, Watch};
 use crate::failure::Failure;
@@ -64,6 +64,11 @@ impl Binder<'_> {
             Command::Pipeline(pipeline) | Command::ExplainPipeline { pipeline, .. } => {
                 pipeline.spec.parameters =
                     self.used_by(pipeline.lambdas.iter().map(String::as_str));
+            }
+            // These get their values when the lambdas of the search are written.
+            Command::Search(search) | Command::ExplainSearch { search, .. } => {
+                let field = search.field.as_ref().filter(|field| FieldPath::is_lambda(field));
+                self.texts.extend(search.filter.iter().chain(&search.select).chain(field).cloned());
             }
             Command::Distinct(spec) | Command::Group { spec, .. } => self.group(spec),
             Command::WriteOne { spec, .. } => self.patch(spec),

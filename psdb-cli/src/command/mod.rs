@@ -17,7 +17,7 @@ mod users;
 use std::time::Duration;
 
 use psdb::DocumentId;
-use psdb::client::{Expiry, TimeUnit};
+use psdb::client::{Expiry, SearchKind, TimeUnit};
 use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
 use psdb::query::pipeline::PipelineSpec;
 
@@ -90,6 +90,11 @@ pub(crate) enum Command {
     /// Shows how a query would be run, or with `analyze` runs it and shows what it did.
     Explain {
         query: QuerySpec,
+        analyze: bool,
+    },
+    Search(Search),
+    ExplainSearch {
+        search: Search,
         analyze: bool,
     },
     /// `from`.
@@ -255,6 +260,24 @@ pub(crate) struct Query {
     pub(crate) into: Option<Export>,
 }
 
+/// A search by words. The indexes decide the field and the language that are `None`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Search {
+    pub(crate) words: String,
+    /// A path or a lambda.
+    pub(crate) field: Option<String>,
+    pub(crate) language: Option<String>,
+    /// Whether one of the words is enough.
+    pub(crate) any_word: bool,
+    /// A lambda that the results have to match too.
+    pub(crate) filter: Option<String>,
+    pub(crate) select: Option<String>,
+    pub(crate) skip: Option<u64>,
+    pub(crate) limit: Option<u64>,
+    /// The first of the words that may be meant as an option.
+    pub(crate) like_option: Option<String>,
+}
+
 /// The steps after `from`, and where their results go.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pipeline {
@@ -299,6 +322,8 @@ pub(crate) enum Index {
     Create {
         fields: Vec<String>,
         name: Option<String>,
+        /// `None` for an ordinary index.
+        kind: Option<SearchKind>,
         wait: bool,
     },
     /// Creates an index in which no two documents have the same value.

@@ -24,10 +24,12 @@ impl Command {
             Command::Read { .. } => Operation::Get,
             Command::ReadBy { .. } => Operation::GetBy,
             Command::UpsertBy { .. } => Operation::UpsertBy,
-            Command::Query(_) => Operation::Query,
+            Command::Query(_) | Command::Search(_) => Operation::Query,
             Command::Pipeline(it) if it.spec.target().is_some() => Operation::PipelineInto,
             Command::Pipeline(_) => Operation::Pipeline,
-            Command::Explain { .. } | Command::ExplainPipeline { .. } => Operation::Explain,
+            Command::Explain { .. }
+            | Command::ExplainSearch { .. }
+            | Command::ExplainPipeline { .. } => Operation::Explain,
             Command::Count(_) => Operation::Count,
             Command::Distinct(_) => Operation::Distinct,
             Command::Group { .. } => Operation::Group,

@@ -22,6 +22,7 @@ pub(super) mod pipelines;
 mod queries;
 mod resharding;
 pub(super) mod scanner;
+pub(super) mod search;
 mod spellings;
 pub(super) mod tokens;
 mod transactions;
@@ -69,12 +70,13 @@ pub(crate) fn arguments(arguments: &[String]) -> Result<Command, Failure> {
 /// Returns the command `help` for a command whose last word is `--help` or `-h`.
 ///
 /// The word keeps its meaning as the id or the unique value of a document, which a script may get
-/// from anywhere, and at the end of a lambda.
+/// from anywhere, at the end of a lambda, and after the first word of a search.
 pub(crate) fn help_request(words: &[&str]) -> Option<Command> {
     let [name, between @ .., "--help" | "-h"] = words else { return None };
     let is_id = matches!(*name, "read" | "delete_doc") && between.is_empty();
     let is_value = *name == "read_by" && !between.is_empty();
-    if is_id || is_value || between.contains(&"lambda") {
+    let is_word = search::position(words).is_some_and(|at| at < between.len());
+    if is_id || is_value || is_word || between.contains(&"lambda") {
         return None;
     }
 
@@ -169,6 +171,7 @@ impl Parser<'_> {
             }
             "readall" => self.read_all()?,
             "query" => Command::Query(self.query()?),
+            "search" => Command::Search(self.search()?),
             "from" => Command::Pipeline(self.pipeline()?),
             "explain" => self.explain()?,
             "count" => {

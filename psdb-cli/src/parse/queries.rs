@@ -56,6 +56,9 @@ impl Parser<'_> {
 
     pub(super) fn explain(&mut self) -> Parsed<Command> {
         let analyze = self.flag("analyze")?;
+        if self.flag("search")? {
+            return Ok(Command::ExplainSearch { search: self.search()?, analyze });
+        }
         if self.flag("from")? {
             return match self.pipeline()? {
                 Pipeline { to: Some(_), .. } => Err("a plan goes to no file".to_string()),

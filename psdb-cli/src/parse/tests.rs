@@ -193,7 +193,7 @@ fn options_may_follow_a_quoted_lambda() {
 fn indexes_settings_and_pages() {
     let create = |fields: &[&str], name: Option<&str>, wait| {
         let fields = fields.iter().map(ToString::to_string).collect();
-        Command::Index(Index::Create { fields, name: name.map(str::to_string), wait })
+        Command::Index(Index::Create { fields, name: name.map(str::to_string), kind: None, wait })
     };
     assert_eq!(parsed("index create role"), create(&["role"], None, true));
     assert_eq!(
@@ -512,7 +512,8 @@ fn no_line_makes_the_parser_panic() {
     // begin with one of the two commands that have the most parts. Among the parts are brackets and
     // quotes that are not closed, options in the wrong place, characters of several bytes, and
     // control characters.
-    const PARTS: [&str; 23] = [
+    const PARTS: [&str; 24] = [
+        "search",
         "create",
         "query",
         "update",

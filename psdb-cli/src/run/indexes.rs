@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use psdb::client::{CreateIndex, IndexDefinition, IndexInfo, UniqueIndex};
+use psdb::client::{CreateIndex, IndexDefinition, IndexInfo, SearchKind, UniqueIndex};
 use psdb::protocol::IndexState;
 use psdb::{Error, FieldPath};
 use tokio::time::Instant;
@@ -29,8 +29,8 @@ impl Runner {
         let database = self.current()?;
         let indexed = self.client().database(&database);
         match index {
-            Index::Create { fields, name, wait } => {
-                self.create_index(&database, &fields, name.as_deref(), wait).await?;
+            Index::Create { fields, name, kind, wait } => {
+                self.create_index(&database, &fields, name.as_deref(), kind, wait).await?;
                 self.note_index_fields(&fields).await;
                 Ok(())
             }
@@ -107,6 +107,9 @@ impl Runner {
         let unique_of = |index: &IndexInfo| unique.iter().find(|found| found.name == index.name);
         let is_building = indexes.iter().any(|index| index.state == IndexState::Building);
         let indexed = self.client().database(database);
+        let search = indexed.search_indexes().await?;
+        let kind_of =
+            |index: &IndexInfo| search.iter().find(|it| it.name == index.name).map(|it| it.kind);
         let full = if is_building { indexed.lack_of_space().await } else { None };
         let waits = |index: &IndexInfo| full.is_some() && index.state == IndexState::Building;
         if let Some(full) = &full {
@@ -114,13 +117,22 @@ impl Runner {
         }
 
         let text = text.unwrap_or_else(|| {
-            let rows: Vec<_> =
+            let mut rows: Vec<_> =
                 indexes.iter().map(|index| row(index, unique_of(index), waits(index))).collect();
-            let head = ["index", "fields", "state", "entries", "unique"];
-            table(if unique.is_empty() { &head[..4] } else { &head }, &rows)
+            let mut head = vec!["index", "fields", "state", "entries"];
+            head.extend((!unique.is_empty()).then_some("unique"));
+            if !search.is_empty() {
+                head.insert(2, "kind");
+                for (row, index) in rows.iter_mut().zip(indexes) {
+                    row.insert(2, kind_of(index).map_or("ordinary".into(), |it| it.to_string()));
+                }
+            }
+            table(&head, &rows)
         });
-        let objects =
-            indexes.iter().map(|index| object(index, unique_of(index), waits(index))).collect();
+        let objects = indexes
+            .iter()
+            .map(|index| object(index, kind_of(index), unique_of(index), waits(index)))
+            .collect();
         self.output.answer("index", &text, vec![("indexes", Json::List(objects))])
     }
 
@@ -129,10 +141,17 @@ impl Runner {
         database: &str,
         on: &[String],
         name: Option<&str>,
+        kind: Option<SearchKind>,
         wait: bool,
     ) -> Done {
         let indexed = self.client().database(database);
         let request = indexed.create_index_on(on).background();
+        let request = match kind {
+            None => request,
+            Some(SearchKind::Text(language)) => request.text(language.name()),
+            Some(SearchKind::Vector(dimensions)) => request.vector(dimensions),
+            Some(SearchKind::Signs(dimensions)) => request.signs(dimensions),
+        };
         let created = name.into_iter().fold(request, CreateIndex::name).await?;
         let name = created.name.as_str();
         let mut intervals = PROGRESS_INTERVALS.into_iter();
@@ -237,7 +256,12 @@ fn row(index: &IndexInfo, unique: Option<&UniqueIndex>, waits: bool) -> Vec<Stri
     ]
 }
 
-fn object(index: &IndexInfo, unique: Option<&UniqueIndex>, waits: bool) -> Json {
+fn object(
+    index: &IndexInfo,
+    kind: Option<SearchKind>,
+    unique: Option<&UniqueIndex>,
+    waits: bool,
+) -> Json {
     let mut fields = vec![
         ("name", Json::text(index.name.as_str())),
         ("fields", Json::List(index.fields.iter().map(Json::text).collect())),
@@ -246,6 +270,7 @@ fn object(index: &IndexInfo, unique: Option<&UniqueIndex>, waits: bool) -> Json 
         ("documents_done", index.documents_done.into()),
         ("documents", index.documents.into()),
     ];
+    fields.extend(kind.map(|kind| ("kind", Json::text(kind.to_string()))));
     fields.extend(waits.then_some(("waits_for_space", Json::Bool(true))));
     // Most indexes are not unique, and do not have these fields.
     if let Some(unique) = unique {

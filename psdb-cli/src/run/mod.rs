@@ -32,6 +32,7 @@ mod migration;
 mod pipelines;
 mod queries;
 mod resharding;
+mod search;
 mod suggestions;
 mod transactions;
 mod undo;
@@ -211,6 +212,10 @@ impl Runner {
             Command::UpsertBy { index, document } => self.upsert_by(&index, &document).await,
             Command::Query(query) => self.query(query).await,
             Command::Explain { query, analyze } => self.explain(query, analyze).await,
+            Command::Search(search) => self.search(search).await,
+            Command::ExplainSearch { search, analyze } => {
+                self.explain_search(search, analyze).await
+            }
             Command::Pipeline(pipeline) => self.pipeline(pipeline).await,
             Command::ExplainPipeline { pipeline, analyze } => {
                 self.explain_pipeline(pipeline, analyze).await

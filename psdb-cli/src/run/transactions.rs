@@ -83,6 +83,7 @@ impl Runner {
                 Kind::ReadOnly | Kind::OneCommand => "this transaction is read only",
             },
             Command::Explain { analyze: true, .. }
+            | Command::ExplainSearch { analyze: true, .. }
             | Command::ExplainPipeline { analyze: true, .. }
             | Command::Watch(_)
             | Command::History { .. }

@@ -8,9 +8,10 @@
 //! | after `feed`, `watch`, `live`, `undo` and `copy` | their keywords |
 //! | after `begin`, `snapshot` and `stale` | `read only`, and the commands that read |
 //! | after `import`, `export` and `into` | files; after `--`, the options of the first two |
+//! | after `search`, before its words | options, fields and languages |
 //! | `d["` and `d.get("` in a lambda | fields |
 //! | `d["year"] == ` and `"` after it | values of that field |
-//! | `.` in a lambda | methods |
+//! | `.` in a lambda | methods, or the functions of `search` |
 //! | after the quoted lambda of a query | options |
 //! | in a pipeline | what its parser expects: databases, steps, aggregates, fields, files |
 //! | after the document of `update` and `replace`, or the id of `delete_doc` | options |
@@ -21,6 +22,7 @@
 //!
 //! **Not supported:** completion of ids and nodes.
 
+use psdb::client::Language;
 use psdb::operations::Description;
 use psdb::query::words;
 use rustyline::Context;
@@ -31,9 +33,9 @@ use super::lambda_fields::{parent_of, path_of, without_spaces};
 use crate::help;
 use crate::output::Json;
 use crate::output::controls::{is_control, one_line};
-use crate::parse::pipelines;
 use crate::parse::scanner::{Lexeme, LexemeKind, inside, is};
 use crate::parse::words::ExpectedToken;
+use crate::parse::{pipelines, search};
 
 /// What the word before the cursor can become.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -85,6 +87,10 @@ fn completions(helper: &EditorHelper, before: &str) -> Option<Completions> {
     let known = helper.fields.iter().find(|(name, _)| Some(name.as_str()) == database);
     let unknown = Description::new(0);
     let fields = known.map_or(&unknown, |(_, fields)| fields);
+    if search::after_options(before).trim_ascii_start().contains(|c: char| c.is_ascii_whitespace())
+    {
+        return Some(Completions::default());
+    }
     match (in_lambda, steps) {
         (Some(start), _) if is_open(start) => Some(in_a_lambda(fields, before, &lexemes[start..])),
         (_, Some(steps)) => in_a_pipeline(helper, fields, before, steps),
@@ -194,7 +200,11 @@ fn in_a_lambda(fields: &Description, text: &str, lexemes: &[Lexeme]) -> Completi
     };
     let start = text.len() - typed.len();
     let after_dot = earlier.last().is_some_and(|lexeme| is(text, lexeme, "."));
-    let candidates: Vec<(String, String)> = if after_dot {
+    let is_search = matches!(earlier, [.., module, _] if is(text, module, "search"));
+    let candidates: Vec<(String, String)> = if after_dot && is_search {
+        let names = words::functions().filter_map(|name| name.strip_prefix("search."));
+        names.map(|name| (name.to_owned(), "(".to_owned())).collect()
+    } else if after_dot {
         words::methods().map(|name| (name.to_owned(), "(".to_owned())).collect()
     } else if typed.is_empty() {
         // After an operator, suggest whole values such as `"Japan"` or `1985`.
@@ -251,6 +261,7 @@ fn outside_of_lambdas(
 
     let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect::<Vec<_>>();
     let candidates: Vec<String> = match (earlier.next(), earlier.next()) {
+        _ if search::after_name(&before[..start]).is_some() => search_words(fields, previous, word),
         (None, _) if is_snapshot => owned(&help::SNAPSHOT_COMMANDS),
         (None, _) if is_stale => owned(&help::STALE_COMMANDS),
         (None, _) => help::commands(helper.dev).map(|topic| topic.name.to_owned()).collect(),
@@ -261,8 +272,11 @@ fn outside_of_lambdas(
         (Some("index"), None) => owned(&["create", "drop", "list"]),
         (Some("expiry" | "rule"), None) => owned(&["drop", "set"]),
         (Some("index"), Some("create")) if previous == Some("where") => owned(&["lambda d: "]),
+        (Some("index"), Some("create")) if word.starts_with("text=") => {
+            languages().map(|name| format!("text={name}")).collect()
+        }
         (Some("index"), Some("create")) if previous != Some("create") => {
-            owned(&["name=", "unique", "where"])
+            owned(&["name=", "signs=", "text=", "unique", "vector=", "where"])
         }
         (Some("expiry"), Some("set")) if previous != Some("set") => owned(&["after="]),
         (Some("rule"), Some("set")) if previous != Some("set") => owned(&["lambda d: "]),
@@ -289,9 +303,11 @@ fn outside_of_lambdas(
         }
         (Some("import" | "export"), _) => return None,
         (Some(_), _) if previous == Some("into") => return None,
-        (Some("explain"), None) if !word.is_empty() => owned(&["analyze", "from", "lambda d: "]),
+        (Some("explain"), None) if !word.is_empty() => {
+            owned(&["analyze", "from", "lambda d: ", "search"])
+        }
         (Some("explain"), Some("analyze")) if previous == Some("analyze") => {
-            owned(&["from", "lambda d: "])
+            owned(&["from", "lambda d: ", "search"])
         }
         (Some(command), None) if takes_lambda(command) => owned(&["lambda d: "]),
         (Some("delete_doc"), _) if previous == Some("returning") => owned(&["old"]),
@@ -314,6 +330,23 @@ fn outside_of_lambdas(
         (word, end.to_owned())
     };
     Some(Completions { start, words: matching.map(with_end).collect() })
+}
+
+/// What can come before the words of a search. `typed` is the start of it.
+fn search_words(fields: &Description, previous: Option<&str>, typed: &str) -> Vec<String> {
+    match previous {
+        Some("--in") => paths(fields, typed),
+        Some("--language") => languages().map(str::to_owned).collect(),
+        Some("--select" | "--where") => vec!["'lambda d: ".to_owned()],
+        Some("--limit" | "--skip") => Vec::new(),
+        _ => search::OPTIONS.map(str::to_owned).into(),
+    }
+}
+
+/// The names of the languages, and `none`.
+fn languages() -> impl Iterator<Item = &'static str> {
+    let stemmed = Language::all().filter(|language| *language != Language::NONE);
+    stemmed.chain([Language::NONE]).map(|language| language.name())
 }
 
 /// What can come next in a command on the feed. `second` is the word after the command.
@@ -522,6 +555,34 @@ mod tests {
         }
         assert_eq!(completed("from films sort year,ti"), "from films sort year,title");
         assert!(completions(&helper(false), "from films limit 1 to ../da").is_none());
+    }
+
+    #[test]
+    fn a_search_is_completed_until_its_words_begin() {
+        for (before, expected) in [
+            ("sea", &["search"][..]),
+            ("explain analyze s", &["search"]),
+            ("snapshot se", &["search"]),
+            ("search --l", &["--language", "--limit"]),
+            ("explain search --any --i", &["--in"]),
+            ("search --in made.c", &["made.country"]),
+            ("stale 5s search --language eng", &["english"]),
+            ("search --language non", &["none"]),
+            ("search --where ", &["'lambda d: "]),
+            ("search --where 'lambda d: d[\"y", &["year"]),
+            ("search --where 'lambda d: True' --a", &["--any"]),
+            ("search --limit ", &[]),
+            ("search bat --l", &[]),
+            ("search -- --l", &[]),
+            ("search lambda d: le", &[]),
+            ("index create title te", &["text="]),
+            ("index create title text=ger", &["text=german"]),
+            ("query lambda d: search.b", &["bm25"]),
+        ] {
+            assert_eq!(words(false, before), expected, "{before}");
+        }
+        let listed = crate::help::topic_of("search").expect("it has help").options();
+        assert!(super::search::OPTIONS.iter().all(|option| listed.contains(option)), "{listed:?}");
     }
 
     #[test]

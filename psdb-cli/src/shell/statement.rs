@@ -10,6 +10,7 @@
 use std::borrow::Cow;
 
 use crate::parse::scanner::{self, LexemeKind};
+use crate::parse::search;
 
 /// The commands with a document, and the number of words before the document.
 const WITH_DOCUMENT: [(&str, usize); 5] =
@@ -19,7 +20,8 @@ const WITH_DOCUMENT: [(&str, usize); 5] =
 pub(crate) fn is_open(text: &str) -> bool {
     match document(text) {
         Some(json) => !scanner::is_json_closed(json),
-        None => has_open_lambda(text),
+        // The words of a search may have any quotes and brackets.
+        None => has_open_lambda(&text[..text.len() - search::after_options(text).len()]),
     }
 }
 

@@ -29,6 +29,7 @@ mod pipelines;
 mod prepared;
 mod released;
 mod results;
+mod search;
 #[cfg(unix)]
 mod sharing;
 mod support;
