@@ -1,6 +1,6 @@
 //! `Databases`: creates, lists and deletes databases, and defines their indexes and constraints.
 
-use psdb::client::{Constraints, Expiry, IndexInfo, Resharding};
+use psdb::client::{Constraints, Expiry, IndexInfo, Language, Resharding, SearchKind};
 use psdb::protocol::IndexState;
 use psdb::query::Lambda;
 use pyo3::prelude::*;
@@ -8,9 +8,13 @@ use serde_json::json;
 
 use crate::call::{Answer, Call};
 use crate::client::Client;
+use crate::failure::refused;
 use crate::input::Seconds;
 use crate::reply::{Reply, data};
 use crate::specs::Text;
+
+/// The language of a text index, the dimensions of a vector index, and those of an index of signs.
+type Kinds = (Option<String>, Option<u32>, Option<u32>);
 
 #[pyclass(frozen, module = "psdb._native")]
 pub(crate) struct Databases(Client);
@@ -127,6 +131,7 @@ impl Databases {
         unique: bool,
         only_if: Option<Text>,
         background: bool,
+        kind: Kinds,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let (database, fields) = (client.database(&database), texts(fields)?);
@@ -140,20 +145,32 @@ impl Databases {
             if unique {
                 create = create.unique();
             }
+            let kind = search_kind(kind)?;
+            create = match kind {
+                None => create,
+                Some(SearchKind::Text(language)) => create.text(language.name()),
+                Some(SearchKind::Vector(dimensions)) => create.vector(dimensions),
+                Some(SearchKind::Signs(dimensions)) => create.signs(dimensions),
+            };
             let created = if background { create.background() } else { create }.await?;
-            Ok(Reply::List(vec![index(&created, None)?, data!(database.index_note(&fields).await)]))
+            let note = database.index_note(&fields).await;
+            Ok(Reply::List(vec![index(&created, kind, None)?, data!(note)]))
         })
     }
 
     fn indexes(&self, py: Python<'_>, database: String) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let indexes = client.database(&database).list_indexes().await?;
+            let for_search = client.database(&database).search_indexes().await?;
+            let kind = |index: &IndexInfo| {
+                for_search.iter().find(|it| it.name == index.name).map(|it| it.kind)
+            };
             let is_building = indexes.iter().any(|it| it.state == IndexState::Building);
             let full =
                 if is_building { client.database(&database).lack_of_space().await } else { None };
             indexes
                 .iter()
-                .map(|it| index(it, full.as_ref()))
+                .map(|it| index(it, kind(it), full.as_ref()))
                 .collect::<Result<_, _>>()
                 .map(Reply::List)
         })
@@ -208,12 +225,33 @@ fn texts(fields: Vec<Text>) -> psdb::Result<Vec<String>> {
     fields.iter().map(|field| Lambda::to_text(&field.0)).collect()
 }
 
+fn search_kind(kinds: Kinds) -> psdb::Result<Option<SearchKind>> {
+    Ok(match kinds {
+        (None, None, None) => None,
+        (Some(language), None, None) => Some(SearchKind::Text(Language::named(&language)?)),
+        (None, Some(dimensions), None) => Some(SearchKind::Vector(dimensions)),
+        (None, None, Some(dimensions)) => Some(SearchKind::Signs(dimensions)),
+        _ => {
+            return Err(refused("an index has one of text, vector and signs; create one for each"));
+        }
+    })
+}
+
 /// `full` is the error for which indexes wait that are being built.
-fn index(index: &IndexInfo, full: Option<&psdb::Error>) -> Answer {
+fn index(index: &IndexInfo, kind: Option<SearchKind>, full: Option<&psdb::Error>) -> Answer {
+    let (kind, language, dimensions) = match kind {
+        None => ("value", None, None),
+        Some(SearchKind::Text(language)) => ("text", Some(language.name()), None),
+        Some(SearchKind::Vector(dimensions)) => ("vector", None, Some(dimensions)),
+        Some(SearchKind::Signs(dimensions)) => ("signs", None, Some(dimensions)),
+    };
     let is_ready = index.state == IndexState::Ready;
     Ok(data!({
         "name": index.name.as_str(),
         "fields": index.fields,
+        "kind": kind,
+        "language": language,
+        "dimensions": dimensions,
         "ready": is_ready,
         "entries": index.entries,
         "waits_for_space": full.filter(|_| !is_ready).map(ToString::to_string),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use psdb::client::Inserted;
+use psdb::operations::QuerySpec;
 use psdb::query::PlanTree;
 use psdb::{Error, Value, operations};
 use pyo3::prelude::*;
@@ -9,11 +10,12 @@ use pyo3::prelude::*;
 use crate::call::{Answer, Call};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{Id, Json, Plain};
+use crate::input::{Id, Json, Plain, Vector};
 use crate::process::Process;
 use crate::reply::{Reply, data};
 use crate::rows::{Rows, Source};
-use crate::specs::{Query, Steps, Write};
+use crate::search::{self, Scored};
+use crate::specs::{Query, Steps, Text, Write};
 
 /// A batch of a stream ends with this many documents, or with the one that reaches these bytes.
 const BATCH_DOCUMENTS: usize = 8_000;
@@ -132,8 +134,46 @@ impl Documents {
 
     fn find(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
+        Ok(Call::new(process, found(process, client, it, query.0)))
+    }
+
+    /// As `find`, by words. `scored` selects what is returned in a pair with the score.
+    fn search(
+        &self,
+        py: Python<'_>,
+        query: Query,
+        scored: Option<Scored>,
+        words: String,
+        field: Option<Text>,
+        language: Option<String>,
+        any_word: bool,
+    ) -> PyResult<Call> {
+        let ((process, it), client) = (self.documents(py)?, self.client.clone());
         let work = async move {
-            Rows::first(process, client, Source::Query(it.find(query.0).await?.into())).await
+            let field = field.map(|field| field.0.to_text()).transpose()?;
+            let field = it.database().text_field(field.as_deref(), language.as_deref()).await?;
+            let spec = search::by_words(query.0, scored, &field, &words, any_word)?;
+            found(process, client, it, spec).await
+        };
+        Ok(Call::new(process, work))
+    }
+
+    /// As `search`, by a vector.
+    fn nearest(
+        &self,
+        py: Python<'_>,
+        query: Query,
+        scored: Option<Scored>,
+        field: Text,
+        vector: Vector,
+        metric: String,
+        candidates: Option<u64>,
+    ) -> PyResult<Call> {
+        let ((process, it), client) = (self.documents(py)?, self.client.clone());
+        let work = async move {
+            let spec =
+                search::by_vector(query.0, scored, &field.0, &vector.0, &metric, candidates)?;
+            found(process, client, it, spec).await
         };
         Ok(Call::new(process, work))
     }
@@ -217,6 +257,16 @@ impl Documents {
         let (process, documents) = self.documents(py)?;
         Ok(Call::new(process, work(documents)))
     }
+}
+
+/// The first results of a query.
+async fn found(
+    process: Process,
+    client: Client,
+    documents: operations::Documents,
+    spec: QuerySpec,
+) -> Answer {
+    Rows::first(process, client, Source::Query(documents.find(spec).await?.into())).await
 }
 
 /// The ids of inserted documents, or the first error with the result of each document.

@@ -23,6 +23,9 @@ const SHOWN_CHARACTERS: usize = 40;
 /// The most fields of a dict that is read without JSON, and so without a limit for its size.
 const SIMPLE_FIELDS: usize = 4;
 
+/// The most numbers of a list that is read without JSON.
+const SIMPLE_FLOATS: usize = 1 << 16;
+
 /// A value as JSON text.
 pub(crate) struct Json(pub(crate) String);
 
@@ -31,6 +34,9 @@ pub(crate) struct Plain(pub(crate) Value);
 
 /// The id of a document: a text, or what is stored as one.
 pub(crate) struct Id(pub(crate) DocumentId);
+
+/// A list of numbers.
+pub(crate) struct Vector(pub(crate) Vec<f64>);
 
 /// A number of seconds, or a `timedelta`.
 pub(crate) struct Seconds(pub(crate) Duration);
@@ -263,9 +269,23 @@ fn simple(object: &Bound<'_, PyAny>) -> Option<Value> {
         Some(truth.is_true().into())
     } else if let Ok(number) = object.cast_exact::<PyFloat>() {
         number.value().is_finite().then(|| Value::Float(number.value()))
+    } else if let Ok(list) = object.cast_exact::<PyList>() {
+        simple_floats(list)
     } else {
         object.cast_exact::<PyInt>().ok()?.extract::<i64>().ok().map(Value::from)
     }
+}
+
+/// A vector.
+fn simple_floats(list: &Bound<'_, PyList>) -> Option<Value> {
+    if list.len() > SIMPLE_FLOATS {
+        return None;
+    }
+    let float = |item: Bound<'_, PyAny>| {
+        let number = item.cast_exact::<PyFloat>().ok()?.value();
+        number.is_finite().then_some(Value::Float(number))
+    };
+    list.iter().map(float).collect::<Option<_>>().map(Value::Array)
 }
 
 fn simple_fields(object: &Bound<'_, PyAny>) -> Option<Value> {
@@ -318,6 +338,24 @@ impl<'py> FromPyObject<'_, 'py> for Id {
         }
         let kind = object.get_type().name()?;
         Err(invalid_value(object.py(), format!("an id is a str or a UUID, not {kind}")))
+    }
+}
+
+impl<'py> FromPyObject<'_, 'py> for Vector {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Vector> {
+        let number = |item| match item {
+            Value::Float(number) => Some(number),
+            Value::Int(number) => Some(number as f64),
+            _ => None,
+        };
+        let numbers = match object.extract()? {
+            Plain(Value::Array(items)) => items.into_iter().map(number).collect(),
+            _ => None,
+        };
+        let reason = "a vector is a list of numbers, or a NumPy array with one dimension";
+        numbers.map(Vector).ok_or_else(|| invalid_value(object.py(), reason))
     }
 }
 

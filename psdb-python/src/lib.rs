@@ -39,6 +39,7 @@ mod paths;
 mod process;
 mod reply;
 mod rows;
+mod search;
 mod shell;
 mod specs;
 mod transactions;
@@ -84,6 +85,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(known_texts::note_text, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_names, module)?)?;
     module.add_function(wrap_pyfunction!(paths::path_texts, module)?)?;
+    module.add_function(wrap_pyfunction!(search::search_function, module)?)?;
     module.add_function(wrap_pyfunction!(specs::renamed_text, module)?)?;
     module.add_function(wrap_pyfunction!(shell::shell, module)?)?;
     #[cfg(debug_assertions)]

@@ -259,6 +259,6 @@ fn parameters(values: Plain) -> Parameters {
 }
 
 /// The items of a dict. `None` has none.
-fn named(values: Plain) -> impl Iterator<Item = (String, Value)> {
+pub(crate) fn named(values: Plain) -> impl Iterator<Item = (String, Value)> {
     if let Value::Object(fields) = values.0 { fields } else { Vec::new() }.into_iter()
 }

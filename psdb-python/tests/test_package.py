@@ -51,7 +51,7 @@ def test_mypy_checks_the_lambdas(tmp_path):
     (tmp_path / "typed.py").write_text("""\
 from dataclasses import dataclass
 from typing import TypedDict
-import psdb, psdb.aio
+import numpy, psdb, psdb.aio
 
 @dataclass
 class Film:
@@ -69,12 +69,17 @@ books.find(sort=lambda b: b["yaer"])  # wrong
 books.insert({"year": "1970"})  # wrong
 films.live(lambda f: f.yaer > 1970)  # wrong
 years = [event.after.year for event in films.watch() if event.after]
+scores: list[tuple[Film, float]] = films.search("alien", with_score=True).to_list()
+years = [film.year for film in films.nearest("v", numpy.ones(2), lambda f: f.year > 1970)]
+films.nearest("v", [0.5, 1], metric="l2")  # wrong
+films.find(sort=lambda f: psdb.search.bm25(f, f.year))  # wrong
 deleted = next(films.history("ran")).kind == "deleted"  # wrong
 
 async def main() -> int:
     films = await (await psdb.aio.memory()).create("films", model=Film)
     films.count()  # wrong
     await films.create_index("year")
+    print([film.year * score async for film, score in films.search("alien", with_score=True)])
     await films.find(lambda f: f.yaer).to_list()  # wrong
     async with await films.watch() as feed:
         feed.next(1)  # wrong

@@ -148,7 +148,7 @@ def test_scalars_of_numpy_and_pandas(things):
     assert things.count(lambda d: d["value"][0] == three) == 1
 
     nanosecond = pandas.Timestamp(1)
-    for value in (numpy.datetime64(1, "ns"), numpy.zeros(2), pandas.NaT, nanosecond):
+    for value in (numpy.datetime64(1, "ns"), numpy.zeros(2, "M8[ns]"), pandas.NaT, nanosecond):
         with pytest.raises(psdb.InvalidValue, match="cannot be stored"):
             things.insert({"value": value})
 

@@ -10,7 +10,7 @@
 
 import pkgutil
 
-from . import aggregates
+from . import aggregates, search
 from ._arguments import Document
 from ._client import Client, Cluster
 from ._database import Database
@@ -126,5 +126,6 @@ __all__ = [
     "open",
     "prune_backups",
     "rotate_key",
+    "search",
     "verify_backup",
 ]

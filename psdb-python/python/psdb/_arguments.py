@@ -27,6 +27,7 @@ Time: TypeAlias = datetime | timedelta | str
 Path: TypeAlias = str | PathLike[str]
 Parameters: TypeAlias = Mapping[str, object] | None
 Returning: TypeAlias = Literal["old", "new"] | None
+Metric: TypeAlias = Literal["cosine", "dot", "distance"]
 # A real lambda, or its text. Where a value is computed, a text can also name a field.
 Lambda: TypeAlias = Callable[[T], object] | str
 # The fields that a change sets, or a lambda that returns them.
@@ -192,6 +193,23 @@ def query(
         strict,
         parameters and sent_parameters(parameters),
     )
+
+
+def ranked(
+    model: type | None,
+    filter: Lambda[Any] | None,
+    parameters: Parameters,
+    skip: int,
+    limit: int | None,
+    select: Lambda[Any] | Sequence[str] | None,
+    with_score: bool,
+    strict: bool,
+) -> tuple[tuple[Any, ...], Text | None]:
+    """A query that still lacks its order, and the lambda whose result is paired with the score."""
+    if not with_score:
+        return query(model, filter, parameters, None, False, skip, limit, select, strict), None
+    scored = selection("lambda d: d" if select is None else select, model, parameters, "result")[0]
+    return query(model, filter, parameters, None, False, skip, limit, None, strict), scored
 
 
 def change(

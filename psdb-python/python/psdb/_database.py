@@ -12,6 +12,7 @@ from . import _arguments, _native
 from ._arguments import (
     Id,
     Lambda,
+    Metric,
     Parameters,
     Patch,
     Path,
@@ -24,6 +25,7 @@ from ._arguments import (
     index_fields,
     moment,
     query,
+    ranked,
     several,
 )
 from ._arrow_files import ReadablePaths
@@ -47,6 +49,7 @@ from ._reports import (
 )
 from ._results import Page, Results
 from ._runner import Runner, need_blocking, nothing, run_or_else, same
+from ._values import Vector, is_array, plain
 from ._warnings import Skipped, counted, noted, warn_of_missing_zone, warn_of_skipped
 
 if TYPE_CHECKING:
@@ -416,6 +419,157 @@ class Database(Generic[T]):
         spec = query(self._model, filter, parameters, sort, descending, 0, 1, None, strict)
         return self._run(self._documents.find_one(spec), self._first)
 
+    @overload
+    def search(
+        self,
+        words: str,
+        filter: Lambda[T] | None = None,
+        *,
+        field: Lambda[T] | None = None,
+        language: str | None = None,
+        any_word: bool = False,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: None = None,
+        with_score: Literal[False] = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[T]: ...
+    @overload
+    def search(
+        self,
+        words: str,
+        filter: Lambda[T] | None = None,
+        *,
+        field: Lambda[T] | None = None,
+        language: str | None = None,
+        any_word: bool = False,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: None = None,
+        with_score: Literal[True],
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[tuple[T, float]]: ...
+    @overload
+    def search(
+        self,
+        words: str,
+        filter: Lambda[T] | None = None,
+        *,
+        field: Lambda[T] | None = None,
+        language: str | None = None,
+        any_word: bool = False,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: Lambda[T] | Sequence[str] | None = None,
+        with_score: bool = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[Any]: ...
+    def search(
+        self,
+        words: str,
+        filter: Lambda[T] | None = None,
+        *,
+        field: Lambda[T] | None = None,
+        language: str | None = None,
+        any_word: bool = False,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: Lambda[T] | Sequence[str] | None = None,
+        with_score: bool = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[Any]:
+        """Returns the documents that have all words, or any, and match the filter. Best first.
+
+        The words know "a phrase", prefix*, -word and `or`. `field` and `language` are by default
+        those of the only text index; without one, the whole document is searched. `with_score`
+        makes each result a pair with its BM25. The other arguments are those of `find`.
+        """
+        model = self._model
+        spec, scored = ranked(model, filter, parameters, skip, limit, select, with_score, strict)
+        key = None if field is None else index_fields((field,), model)[0]
+        call = self._documents.search(spec, scored, words, key, language, any_word)
+        return self._ranking(call, select, with_score)
+
+    @overload
+    def nearest(
+        self,
+        field: Lambda[T],
+        vector: Vector,
+        filter: Lambda[T] | None = None,
+        *,
+        metric: Metric = "cosine",
+        candidates: int | None = None,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: None = None,
+        with_score: Literal[False] = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[T]: ...
+    @overload
+    def nearest(
+        self,
+        field: Lambda[T],
+        vector: Vector,
+        filter: Lambda[T] | None = None,
+        *,
+        metric: Metric = "cosine",
+        candidates: int | None = None,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: None = None,
+        with_score: Literal[True],
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[tuple[T, float]]: ...
+    @overload
+    def nearest(
+        self,
+        field: Lambda[T],
+        vector: Vector,
+        filter: Lambda[T] | None = None,
+        *,
+        metric: Metric = "cosine",
+        candidates: int | None = None,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: Lambda[T] | Sequence[str] | None = None,
+        with_score: bool = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[Any]: ...
+    def nearest(
+        self,
+        field: Lambda[T],
+        vector: Vector,
+        filter: Lambda[T] | None = None,
+        *,
+        metric: Metric = "cosine",
+        candidates: int | None = None,
+        skip: int = 0,
+        limit: int | None = 10,
+        select: Lambda[T] | Sequence[str] | None = None,
+        with_score: bool = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[Any]:
+        """Returns the documents that match the filter and have the nearest vectors. Nearest first.
+
+        The result is exact, unless `candidates` says how many an index of signs shall propose.
+        `with_score` makes each result a pair with the value of the metric. The other arguments are
+        those of `find`.
+        """
+        model = self._model
+        spec, scored = ranked(model, filter, parameters, skip, limit, select, with_score, strict)
+        [key] = index_fields((field,), model)
+        numbers = plain(vector) if is_array(type(vector)) else vector
+        call = self._documents.nearest(spec, scored, key, numbers, metric, candidates)
+        return self._ranking(call, select, with_score)
+
     def page(
         self,
         filter: Lambda[T] | None = None,
@@ -504,17 +658,24 @@ class Database(Generic[T]):
         name: str | None = None,
         unique: bool = False,
         only_if: Lambda[T] | None = None,
+        text: str | None = None,
+        vector: int | None = None,
+        signs: int | None = None,
         background: bool = False,
     ) -> IndexInfo:
         """Creates an index on fields or lambdas, and waits until it is ready unless `background`.
 
         A unique index with `only_if` covers the documents for which that lambda is true.
+
+        An index for `search` has as `text` its language, or "none". One for `nearest` has as
+        `vector` the number of dimensions, or as `signs` if it is for `candidates`.
         """
-        keys = index_fields(fields, self._model)
+        keys, kind = index_fields(fields, self._model), (text, vector, signs)
 
         def call(by_text: bool = False) -> _native.Call:
             rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
-            return self._definitions().create_index(self.name, keys, name, unique, rule, background)
+            options = (name, unique, rule, background, kind)
+            return self._definitions().create_index(self.name, keys, *options)
 
         # The same call of release 0.1.2 may have created it, with another text for `only_if`.
         return run_or_else(self._run, call(), AlreadyExists, partial(call, by_text=True), _created)
@@ -727,6 +888,10 @@ class Database(Generic[T]):
 
     def _one(self, document: object) -> T | None:
         return None if document is None else self._read(document)
+
+    def _ranking(self, call: _native.Call, select: object, with_score: bool) -> Results[Any]:
+        read = same if select else self._read
+        return Results(self._run, call, (lambda it: (read(it[0]), it[1])) if with_score else read)
 
     def _checking(self, written: list[object], decode: Callable[[Any], V]) -> Callable[[Any], V]:
         """Adds a check to `decode`. It runs after the write, when the client knows the expiry."""

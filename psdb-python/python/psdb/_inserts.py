@@ -10,7 +10,7 @@ from . import _arguments
 from ._errors import Error, InvalidValue, PartlyDone
 from ._native import Call, Documents, stored
 from ._runner import Runner, wait
-from ._values import OWN_FIELDS, is_a
+from ._values import OWN_FIELDS, is_a, is_array
 
 # How many rows of a pandas frame or an Arrow table are converted at once.
 _FRAME_ROWS = 1_000
@@ -140,7 +140,7 @@ def _without_nan(value: Any) -> object:
         return {name: _without_nan(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
         return [_without_nan(item) for item in value]
-    if is_a(type(value), "numpy", "ndarray") and value.dtype.kind not in "mM":
+    if is_array(type(value)) and value.dtype.kind not in "mM":
         return _without_nan(value.tolist())
     is_missing = type(value).__name__ in ("NaTType", "NAType")
     return (

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import sys
 import types
 import typing
 from collections import abc
@@ -20,7 +21,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from ._errors import InvalidValue
 from ._native import stored as stored_form
-from ._values import OWN_FIELDS, is_a, is_dataclass, is_pydantic, plain, stored_names
+from ._values import OWN_FIELDS, is_a, is_array, is_dataclass, is_pydantic, plain, stored_names
 
 T = TypeVar("T")
 Read = Callable[[Any], Any]
@@ -209,6 +210,8 @@ def _reader(annotation: Any) -> Read:
     if is_a(cls, "decimal", "Decimal"):
         decimal: Any = cls
         return _converted(cls, (int, float), lambda number: decimal(repr(number)))
+    if is_array(cls):
+        return _converted(cls, (list,), sys.modules["numpy"].array)
     if issubclass(cls, tuple) and arguments and arguments[-1] is not ...:
         return _row(cls, [_later(argument) for argument in arguments])
     if cls in (list, tuple, set, frozenset):

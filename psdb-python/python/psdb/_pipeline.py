@@ -145,7 +145,8 @@ class Pipeline(Generic[T]):
         """
         longer = self
         for name, inner in values.items():
-            if name in RESERVED:
+            # As in a text, a value named `search` hides that module.
+            if name in RESERVED and name != "search":
                 raise InvalidQuery(f"{name!r} is a name of PSDB; choose another one")
             longer = longer._with(inner)._keeping("let", inner._name, inner._steps, name)
         return longer

@@ -23,10 +23,16 @@ class FieldInfo(TypedDict):
 
 
 class IndexInfo(TypedDict):
-    """An index. Queries use it when it is ready. `waits_for_space` names a nearly full disk."""
+    """An index. Queries use it when it is ready. `waits_for_space` names a nearly full disk.
+
+    One of the kind "text" has a `language`, and one of "vector" or "signs" has `dimensions`.
+    """
 
     name: str
     fields: list[str]
+    kind: Literal["value", "text", "vector", "signs"]
+    language: str | None
+    dimensions: int | None
     ready: bool
     entries: int
     waits_for_space: str | None

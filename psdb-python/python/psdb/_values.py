@@ -12,10 +12,10 @@ from __future__ import annotations
 import dataclasses
 import functools
 import sys
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from datetime import UTC, date, datetime, time, timedelta
 from enum import Enum
-from typing import Any
+from typing import Any, Protocol, TypeAlias
 
 from ._errors import InvalidValue
 
@@ -23,6 +23,15 @@ from ._errors import InvalidValue
 OWN_TIMES = ("_created_at", "_updated_at")
 #: All fields that PSDB adds to a document.
 OWN_FIELDS = frozenset({"_id", "_version", *OWN_TIMES})
+
+
+class Array(Protocol):
+    """An array of NumPy, which this package does not import."""
+
+    def __array__(self) -> Any: ...
+
+
+Vector: TypeAlias = Sequence[float] | Array
 
 
 def _original(cls: type, name: str) -> Any:
@@ -49,6 +58,11 @@ def is_a(cls: object, module: str, name: str) -> bool:
     """Whether `cls` is a subclass of `module.name`. It does not import the module."""
     base = getattr(sys.modules.get(module), name, None)
     return base is not None and isinstance(cls, type) and issubclass(cls, base)
+
+
+def is_array(cls: object) -> bool:
+    """Whether `cls` is the array of NumPy."""
+    return is_a(cls, "numpy", "ndarray")
 
 
 def is_pydantic(cls: object) -> bool:
@@ -119,6 +133,8 @@ def _rule(cls: type) -> Callable[[Any], object]:
         return _sorted
     if is_a(cls, "numpy", "generic"):
         return _numpy_scalar
+    if is_array(cls):
+        return _array
     return _refuse
 
 
@@ -200,6 +216,15 @@ def _numpy_scalar(value: Any) -> object:
     if value.dtype.kind in "biuf" and isinstance(item, int | float):
         return item
     return _refuse(value)
+
+
+def _array(value: Any) -> object:
+    # `tolist` returns integers for some times.
+    if value.dtype.kind not in "biufUTO":
+        raise InvalidValue(
+            f"an array of {value.dtype} cannot be stored; convert it to numbers or texts"
+        )
+    return value.tolist()
 
 
 def _refuse(value: object) -> object:

@@ -29,6 +29,7 @@ from .shapes import (
     Named,
     Shape,
     Unknown,
+    as_indexed,
     has_spelled,
     is_decimal,
     is_enum,
@@ -62,6 +63,11 @@ _RESULTS = {
     "float": Shape(float),
     "group": GROUPS,
     "findall": Shape(list, (GROUPS,)),
+}
+_SEARCH_RESULTS = {
+    "matches": Shape(bool),
+    "spans": Shape(list, (Shape(list, (Shape(int),)),)),
+    "words": Shape(list, (STR,)),
 }
 _LOCAL_TIME = "uses the local time zone in Python, and UTC in PSDB; pass a zone, such as UTC"
 
@@ -126,6 +132,8 @@ def call_function(name: str, given: list[Argument], named: dict[str, Argument]) 
         if member in _TIME_METHODS and terms:
             return call_method(terms[0], member, given[1:], named)
         return Term(call(name, given, named), MOMENT)
+    if owner == "search":
+        return Term(call(name, given, named, _searched), _SEARCH_RESULTS.get(member, Shape(float)))
     if owner == "re" and terms and terms[0].shape.kind is re.Pattern:
         return call_method(terms[0], member, given[1:], named)
 
@@ -338,6 +346,11 @@ def _of_pattern(owner: Term, name: str, given: list[Argument], named: dict[str, 
         call(f"re.{name}", [pattern, *given], {**named, "flags": flags}),
         _RESULTS.get(name, COMPUTED),
     )
+
+
+def _searched(term: Term) -> Term:
+    """Returns a value as an index has it, also one of a model."""
+    return returned(Term(term.text, as_indexed(term.shape), elements=term.elements))
 
 
 def _pattern_text(pattern: re.Pattern[str]) -> str:

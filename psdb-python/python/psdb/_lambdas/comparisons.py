@@ -29,7 +29,18 @@ from .shapes import (
     is_enum,
     item_of,
 )
-from .terms import CONVERTED, Term, beside, check_order, hashable, like_time, live, moment, stored
+from .terms import (
+    CONVERTED,
+    Term,
+    beside,
+    check_no_array,
+    check_order,
+    hashable,
+    like_time,
+    live,
+    moment,
+    stored,
+)
 
 
 def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[str]:
@@ -44,8 +55,10 @@ def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[s
             raise Refusal("a member of an enum is never another value; write ==")
         operator = "==" if operator == "is" else "!="
     if operator in ("in", "not in"):
+        check_no_array(left.shape, item_of(right.shape))
         return _membership(left, operator, right, is_required)
 
+    check_no_array(left.shape, right.shape)
     is_order = operator not in ("==", "!=")
     check_comparable(left.shape, right.shape)
     if is_order:

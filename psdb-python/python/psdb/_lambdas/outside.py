@@ -24,7 +24,7 @@ from enum import Enum
 from types import CodeType
 from typing import Any, NamedTuple
 
-from .._values import is_a
+from .._values import is_a, is_array
 from .refusal import Refusal
 from .shapes import FALSE, TRUE, Raised, name_in_psdb
 from .source import Function, compile_inside
@@ -324,6 +324,8 @@ def _is_pure(function: object) -> bool:
     owner, name = getattr(function, "__self__", None), getattr(function, "__name__", "")
     if isinstance(owner, Mapping | list | set | frozenset):
         return name in _READING_METHODS
+    if is_array(type(owner)):
+        return name == "tolist"
 
     # A method that a subclass adds is the user's own function.
     cls = owner if isinstance(owner, type) else type(owner)

@@ -18,8 +18,9 @@ from datetime import UTC, datetime, time, timedelta, timezone
 from enum import Enum
 from typing import Any, NamedTuple
 
+from .. import search
 from .._models import is_model, parts_of
-from .._values import Real, is_a, plain
+from .._values import Real, is_a, is_array, plain
 from .refusal import Refusal
 
 
@@ -34,7 +35,7 @@ class Shape(NamedTuple):
     may_be_none: bool = False
     #: For a time its zone: naive, utc, fixed, named or mixed. For `Named` its text. For a named
     #: tuple its fields. "defaults" for a dict that has a value for every key. "times" for outside
-    #: values of several types, of which some are times.
+    #: values of several types, of which some are times. "array" for a list that is of NumPy.
     detail: str = ""
     #: Whether it may be the text of a time in any spelling, as a document has it.
     is_spelled: bool = False
@@ -128,6 +129,8 @@ _NAMES: dict[int, str] = {
         id(it): it.__name__
         for it in (math, re, datetime_module, Real.TIME, Real.DATE, timedelta, timezone)
     },
+    **{id(getattr(search, name)): f"search.{name}" for name in search.__all__},
+    id(search): "search",
     id(frozenset): "set",
     id(types.NoneType): "type(None)",
     id(UTC): "timezone.utc",
@@ -173,6 +176,8 @@ def key_of(value: Any) -> object:
         return cls, value
     if cls in _FLAT and (classes := frozenset(map(type, value))) <= SCALARS:
         return cls, classes
+    if is_array(cls) and value.dtype.kind in "biuf":
+        return cls, value.dtype.kind, value.ndim
     return _NAMED.get(id(value)) or (of_value(value), own_comparer(value))
 
 
@@ -239,6 +244,8 @@ def of_value(value: Any) -> Shape:
             return Shape(base)
     if is_a(cls, "numpy", "number") or is_a(cls, "numpy", "bool_"):
         return of_value(plain(value))
+    if is_array(cls):
+        return _of_array(value)
     return _of_class(cls) or Shape(Foreign, detail=cls.__name__)
 
 
@@ -299,6 +306,11 @@ def is_decimal(shape: Shape) -> bool:
 def is_uuid(shape: Shape) -> bool:
     """Whether a value is a `UUID`."""
     return is_a(shape.kind, "uuid", "UUID")
+
+
+def is_of_numpy(shape: Shape) -> bool:
+    """Whether a value is an array, whose operators work on each element."""
+    return shape.kind is list and shape.detail == "array"
 
 
 def is_coded(shape: Shape) -> bool:
@@ -365,6 +377,7 @@ def _join_kinds(shapes: set[Shape]) -> Shape:
         details = {it.detail for it in shapes}
         # The stored form of a time has lost any zone but UTC.
         detail = "fixed" if details & {"fixed", "named"} else "defaults" * ("defaults" in details)
+        detail = "array" if first.kind is list and "array" in details else detail
         detail = "mixed" if details & {"naive", "mixed"} and details - {"naive", ""} else detail
         return first._replace(parts=parts, detail=detail)
 
@@ -390,6 +403,16 @@ def _of_class(cls: type) -> Shape | None:
             return Shape(base)
     shape = Shape(cls)
     return shape if is_enum(shape) or is_coded(shape) or is_model(cls) else None
+
+
+def _of_array(value: Any) -> Shape:
+    if value.ndim == 0:
+        return of_value(plain(value))
+    number = {"b": bool, "i": int, "u": int, "f": float}.get(value.dtype.kind)
+    shape = Shape(number) if number else _of_items(typing.cast(Any, plain(value.ravel())))
+    for _ in range(value.ndim):
+        shape = Shape(list, (shape,), detail="array")
+    return shape
 
 
 def _of_item(value: object) -> Shape:

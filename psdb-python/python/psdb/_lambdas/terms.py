@@ -30,6 +30,7 @@ from .shapes import (
     is_coded,
     is_decimal,
     is_enum,
+    is_of_numpy,
     is_uuid,
     item_of,
     join,
@@ -41,7 +42,7 @@ Encode = Callable[[Any], object]
 RESERVED = frozenset(
     """len min max sum any all abs round sorted reversed isinstance enumerate zip map filter range
     str int float bool list dict set tuple type math re datetime date timedelta timezone
-    now ZoneInfo relativedelta""".split()
+    now ZoneInfo relativedelta search""".split()
 )
 
 #: The kinds whose live form is not their stored form.
@@ -193,6 +194,7 @@ def hashable(term: Term) -> Term:
 def as_text(term: Term) -> Term:
     """Returns a value whose `str` and `format` are those of Python."""
     shape = term.shape
+    check_no_array(shape)
     if is_uuid(shape) or issubclass(shape.kind, ReprEnum):
         return term
     if is_enum(shape):
@@ -207,10 +209,20 @@ def as_text(term: Term) -> Term:
 
 def truth(term: Term) -> Term:
     """Returns a value that is true if Python's value is."""
+    check_no_array(term.shape)
     kind: Any = term.shape.kind
     if is_enum(term.shape) and any(bool(it) != bool(it.value) for it in kind):
         return Term(f"({term.text} is not None)", Shape(bool))
     return term
+
+
+def check_no_array(*operands: Shape) -> None:
+    """Refuses an operation that has another meaning for an array of NumPy than for a list."""
+    if any(map(is_of_numpy, operands)):
+        raise Refusal(
+            "PSDB has an array of NumPy as a list, on which this has another result; use the "
+            "functions of psdb.search, or the array's tolist()"
+        )
 
 
 def check_zone(term: Term) -> None:

@@ -61,6 +61,7 @@ from .terms import (
     Term,
     as_text,
     beside,
+    check_no_array,
     check_zone,
     hashable,
     live,
@@ -283,11 +284,17 @@ class Writer(FieldReader):
         text = name
         # The variable of a called function must not hide one that its arguments have.
         taken = self._names if self._offset else self._function.names
-        while text in RESERVED or ((text != name or self._offset) and text in taken):
+        while self._is_reserved(text) or ((text != name or self._offset) and text in taken):
             text += "_"
         self._names.add(text)
         term = self._variables[name] = Term(text, shape)
         return term
+
+    def _is_reserved(self, name: str) -> bool:
+        if name != "search":
+            return name in RESERVED
+        # Indexes and rules of release 0.1 may have such a variable, and are known by their texts.
+        return any((shapes.name_in_psdb(it) or "").startswith("search") for it in self._values)
 
     def _helper(self, node: ast.expr) -> Helper | None:
         """The function of the user that an expression stands for."""
@@ -783,6 +790,7 @@ def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
 
 
 def _binary(left: Term, symbol: str, right: Term) -> Term:
+    check_no_array(left.shape, right.shape)
     kinds = {left.shape.kind, right.shape.kind}
     if symbol in "+-" and kinds & {*MOMENTS, timedelta}:
         # What is added to a time is a duration. A field is never one, so it is a time.
