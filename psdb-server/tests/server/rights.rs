@@ -572,6 +572,10 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (queue.into(), readers),
         (ShardRequest::Count { database, handle: 4, filter: None, deny_full_scan }, readers),
         (ShardRequest::Explain { database, handle: 5, query: query(), analyze: false }, readers),
+        (
+            ShardRequest::CountWords { database, handle: 6, scored: Vec::new(), deny_full_scan },
+            readers,
+        ),
         (ShardRequest::Stats { database }, readers),
         (ShardRequest::StatsOf { databases: vec![database] }, readers),
         (ShardRequest::Constraint { database, request: ConstraintRequest::Backlog }, readers),
