@@ -100,6 +100,7 @@ fn commands_print_what_the_manual_shows() {
         "windows",
         "query-language",
         "indexes",
+        "search",
         "locks",
         "import-and-export",
         "from-mongodb",
