@@ -26,6 +26,8 @@ use crate::types::{Error, Feature, FieldPath, IndexName, Outcome, Result};
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// The longest such pause.
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// From this pause on, a caller also asks whether the build waits for space.
+const SLOW_BUILD_PAUSE: Duration = Duration::from_millis(40);
 
 /// An index of a database over all its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -249,7 +251,8 @@ impl BuildWait {
     /// of the client.
     pub(super) async fn pause(&mut self, database: &Database) -> Result<()> {
         let router = database.router();
-        let full = if self.pause == LONGEST_PAUSE { database.lack_of_space().await } else { None };
+        let full =
+            if self.pause >= SLOW_BUILD_PAUSE { database.lack_of_space().await } else { None };
         if let Some(full) = full {
             let deadline = *self.deadline.get_or_insert_with(|| {
                 tracing::warn!(database = database.name(), "an index waits for space: {full}");
@@ -262,7 +265,8 @@ impl BuildWait {
             self.deadline = None;
         }
         router.env().sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        // So the caller waits at most an eighth longer than the build takes.
+        self.pause = (self.pause + self.pause / 8).min(LONGEST_PAUSE);
         Ok(())
     }
 }
