@@ -119,7 +119,7 @@ impl Analyzer {
         without_accents(&self.folded, &mut self.spelling);
         // The rules of English know no accents, so `résumé` would get another stem than `resume`.
         let word = if self.language == Language::ENGLISH { &self.spelling } else { &self.folded };
-        without_accents(&self.language.stem(word), &mut self.term);
+        self.language.stem(word, |stem| without_accents(stem, &mut self.term));
 
         let spelling = cut(&self.spelling, TERM_BYTES);
         if spelling.is_empty() {

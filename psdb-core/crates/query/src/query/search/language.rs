@@ -3,11 +3,11 @@
 //! The stemmers are those of Snowball. Their version is a part of the format of text indexes, so
 //! `Cargo.toml` fixes it.
 
-use std::borrow::Cow;
 use std::fmt;
 
-use frostem::{Algorithm, Stemmer};
+use frostem::Algorithm;
 
+use super::stems;
 use crate::types::{Error, Result};
 
 /// The name that stands for no stemming.
@@ -95,9 +95,12 @@ impl Language {
         self.0.map_or(NONE, Algorithm::name)
     }
 
-    /// The stem of a word in lower case.
-    pub(super) fn stem(self, word: &str) -> Cow<'_, str> {
-        self.0.map_or(Cow::Borrowed(word), |algorithm| Stemmer::new(algorithm).stem(word))
+    /// Calls `take` with the stem of a word in lower case.
+    pub(super) fn stem(self, word: &str, take: impl FnOnce(&str)) {
+        match self.0 {
+            Some(algorithm) => stems::stem(algorithm, word, take),
+            None => take(word),
+        }
     }
 }
 

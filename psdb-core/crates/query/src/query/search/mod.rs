@@ -25,6 +25,7 @@ pub(super) mod matcher;
 pub(super) mod metric;
 #[doc(hidden)]
 pub mod postings;
+mod stems;
 #[cfg(test)]
 mod tests;
 pub(super) mod text_query;
