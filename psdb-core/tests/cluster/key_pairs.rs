@@ -211,7 +211,7 @@ impl Transport for LevelFour {
     }
 }
 
-fn at_level_four(cluster: &Cluster) -> Client {
+pub(crate) fn at_level_four(cluster: &Cluster) -> Client {
     let transport = Arc::new(LevelFour(cluster.transport("earlier")));
     let masters = vec![Address::from("master-1")];
     Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())

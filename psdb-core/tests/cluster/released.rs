@@ -48,7 +48,7 @@ use psdb_core::metadata::Metadata;
 use psdb_core::protocol::{IndexState, ProblemKind};
 use psdb_core::raft::Offline;
 use psdb_core::shard::Shard;
-use psdb_core::{Cluster, DocumentId, Error, GroupId, Timestamp};
+use psdb_core::{Cluster, Document, DocumentId, Error, GroupId, Timestamp};
 use serde_json::{Value, json};
 
 use self::accounts::{check_constraints, check_feed};
