@@ -346,7 +346,7 @@ fn search_words(fields: &Description, previous: Option<&str>, typed: &str) -> Ve
 /// The names of the languages, and `none`.
 fn languages() -> impl Iterator<Item = &'static str> {
     let stemmed = Language::all().filter(|language| *language != Language::NONE);
-    stemmed.chain([Language::NONE]).map(|language| language.name())
+    stemmed.chain([Language::NONE]).map(Language::name)
 }
 
 /// What can come next in a command on the feed. `second` is the word after the command.

@@ -102,8 +102,9 @@ impl<'t> Edit<'t> {
         self.removed.extend(old.entry(id).filter(|_| !is_update).map(|(key, _)| key));
         self.added.extend(new.entry(id).map(|(key, value)| (key, value.to_vec())));
 
-        let terms =
-            |indexed| if let &Indexed::Terms(ref terms) = indexed { Some(terms) } else { None };
+        let terms = |indexed: &'t Indexed| {
+            if let Indexed::Terms(terms) = indexed { Some(terms) } else { None }
+        };
         match (terms(old), terms(new)) {
             (None, None) => Ok(()),
             (old, new) => self.text(id, old, new),

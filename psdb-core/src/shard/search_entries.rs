@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::search_changes::damaged;
 use crate::query::Direction;
-use crate::query::search::{LookAtStored, StoredEntries};
+use crate::query::search::{LookAtSome, LookAtStored, StoredEntries};
 use crate::storage::store::{Leaf, LeafValue};
 use crate::storage::{self, Tree};
 use crate::types::{Error, Result};
@@ -38,11 +38,7 @@ impl StoredEntries for SearchEntries {
         Ok(())
     }
 
-    fn visit_all(
-        &self,
-        (low, high): (&[u8], &[u8]),
-        look: &mut dyn FnMut(&[(&[u8], &[u8])]) -> Result<()>,
-    ) -> Result<()> {
+    fn visit_all(&self, (low, high): (&[u8], &[u8]), look: &mut LookAtSome<'_>) -> Result<()> {
         let mut leaves = self.0.leaves(low);
         loop {
             let batch = leaves.next_leaves(LEAVES_PER_BATCH)?;

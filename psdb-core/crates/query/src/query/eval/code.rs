@@ -279,7 +279,7 @@ impl Code {
                 Code::Call(call) => of_call(&call.function, &call.arguments, &mut pending),
                 Code::MethodCall(call) => of_call(&call.receiver, &call.arguments, &mut pending),
                 Code::Search(call) => {
-                    pending.extend(call.computed().into_iter().chain([&call.subject]))
+                    pending.extend(call.computed().into_iter().chain([&call.subject]));
                 }
                 Code::Get(parts) => {
                     pending.extend(parts.default.iter().chain([&parts.target]));

@@ -32,7 +32,7 @@ pub(in crate::query) enum Function {
     Words(Language),
     Matches(Words),
     Spans(Words),
-    Score(Score),
+    Score(Box<Score>),
     Similarity { metric: Metric, other: Vector, candidates: Option<u64> },
 }
 

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use super::execute::executor::Execution;
 use super::plan::planner::{PlanRequest, choose, suggest_index, suggest_search_index};
 use super::plan::{ChosenPlan, Plan};
-use super::search::{LookAtStored, OpenIndex, StoredEntries};
+use super::search::{LookAtSome, LookAtStored, OpenIndex, StoredEntries};
 use super::source::{Direction, Documents, Estimate, Ids, LookAtEntry, Source, SourceIndex};
 use super::{Meter, PlanTree, Program};
 use crate::codec::EncodedDocument;
@@ -323,11 +323,7 @@ impl StoredEntries for CountingSource<Arc<dyn StoredEntries>> {
         })
     }
 
-    fn visit_all(
-        &self,
-        bounds: (&[u8], &[u8]),
-        look: &mut dyn FnMut(&[(&[u8], &[u8])]) -> Result<()>,
-    ) -> Result<()> {
+    fn visit_all(&self, bounds: (&[u8], &[u8]), look: &mut LookAtSome<'_>) -> Result<()> {
         self.source.visit_all(bounds, &mut |entries| {
             self.read.0[ENTRIES].fetch_add(entries.len() as u64, Ordering::Relaxed);
             look(entries)

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use super::Access;
-use super::condition::Condition;
+use super::condition::{Condition, KnownCondition};
 use crate::query::eval::code::Code;
 use crate::query::eval::search::{Function, SearchCall, Vector};
 use crate::query::search::text_query::TextQuery;
@@ -241,7 +241,7 @@ fn number(code: &Code, values: &[Value]) -> Option<f64> {
 
 /// The words that a filter requires of the texts in an index.
 fn words_of(filter: &Program, index: &OpenIndex) -> Vec<Arc<TextQuery>> {
-    let conditions = filter.known_condition().into_iter().flat_map(|known| known.conditions());
+    let conditions = filter.known_condition().into_iter().flat_map(KnownCondition::conditions);
     let words = conditions.filter_map(|condition| match condition {
         Condition::Words(words) => words.access(std::slice::from_ref(index)),
         _ => None,

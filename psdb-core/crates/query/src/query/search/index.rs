@@ -66,6 +66,10 @@ pub enum Indexed {
 #[doc(hidden)]
 pub type LookAtStored<'l> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>> + 'l;
 
+/// A function that is called with some entries after others.
+#[doc(hidden)]
+pub type LookAtSome<'l> = dyn FnMut(&[(&[u8], &[u8])]) -> Result<()> + 'l;
+
 /// The entries of a search index at one moment, which any thread may read. Bounds are from the
 /// first key, included, to the second, excluded.
 #[doc(hidden)]
@@ -82,11 +86,7 @@ pub trait StoredEntries: Send + Sync {
     ) -> Result<()>;
 
     /// Calls `look` with all entries within bounds, in order and many at a time.
-    fn visit_all(
-        &self,
-        bounds: (&[u8], &[u8]),
-        look: &mut dyn FnMut(&[(&[u8], &[u8])]) -> Result<()>,
-    ) -> Result<()>;
+    fn visit_all(&self, bounds: (&[u8], &[u8]), look: &mut LookAtSome<'_>) -> Result<()>;
 
     /// Ascending keys that divide the entries into at most `parts` parts of similar size.
     fn divide(&self, parts: usize) -> Result<Vec<Vec<u8>>>;
@@ -181,7 +181,7 @@ impl Indexed {
     pub fn entries(&self) -> u64 {
         match self {
             Indexed::Nothing => 0,
-            Indexed::Terms(terms) => terms.terms.len() as u64,
+            Indexed::Terms(terms) => terms.each.len() as u64,
             Indexed::Unindexed | Indexed::Code(_) => 1,
         }
     }
@@ -289,13 +289,13 @@ fn terms(value: &Object<'_>, language: Language) -> Eval<Indexed> {
     words.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| term(a).cmp(term(b))));
     let mut terms = Terms {
         text: String::with_capacity(all.len()),
-        terms: Vec::with_capacity(words.len()),
+        each: Vec::with_capacity(words.len()),
         length: words.len() as u32,
     };
     for same in words.chunk_by(|a, b| a.0 == b.0 && term(a) == term(b)) {
         terms.text.push_str(term(&same[0]));
         let is_inflected = same.iter().any(|word| word.2);
-        terms.terms.push((terms.text.len() as u32, same.len() as u32, is_inflected));
+        terms.each.push((terms.text.len() as u32, same.len() as u32, is_inflected));
     }
     Ok(Indexed::Terms(terms))
 }

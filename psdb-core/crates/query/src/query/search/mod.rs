@@ -35,7 +35,9 @@ pub(super) mod vector_reader;
 pub use bm25::{ScoredWords, TextCounts};
 pub use checksum::Checksum;
 pub use field::SearchField;
-pub use index::{Indexed, LookAtStored, OpenIndex, SearchIndex, SearchKind, StoredEntries};
+pub use index::{
+    Indexed, LookAtSome, LookAtStored, OpenIndex, SearchIndex, SearchKind, StoredEntries,
+};
 pub use language::Language;
 pub use metric::Metric;
 

@@ -53,7 +53,7 @@ pub struct Terms {
     /// All terms, one behind the other.
     pub(super) text: String,
     /// For each: where it ends in `text`, its frequency, and whether it is inflected.
-    pub(super) terms: Vec<(u32, u32, bool)>,
+    pub(super) each: Vec<(u32, u32, bool)>,
     /// How many words the document has.
     pub length: u32,
 }
@@ -62,7 +62,7 @@ impl Terms {
     /// Each term with its posting, for a document with this number.
     pub fn postings(&self, number: u64) -> impl ExactSizeIterator<Item = (&str, Posting)> {
         let mut start = 0;
-        self.terms.iter().map(move |&(end, frequency, is_inflected)| {
+        self.each.iter().map(move |&(end, frequency, is_inflected)| {
             let term = &self.text[std::mem::replace(&mut start, end) as usize..end as usize];
             (term, Posting { number, frequency, length: self.length, is_inflected })
         })
@@ -123,7 +123,9 @@ pub fn block_in(key: &[u8]) -> Option<(&[u8], u64)> {
 /// Two numbers as a value: a number and a digest, or the totals.
 pub fn write_pair(pair: [u64; 2]) -> Vec<u8> {
     let mut value = Vec::new();
-    pair.into_iter().for_each(|number| push_varint(number, &mut value));
+    for number in pair {
+        push_varint(number, &mut value);
+    }
     value
 }
 

@@ -73,7 +73,9 @@ fn the_analysis_of_version_1_stays() {
     let forms = "generously nationalities hablábamos parlerions Häusern kitaplarımızdan читающими \
                  المكتبات लड़कियों taloissa ανθρώπων książkami";
     for language in Language::all() {
-        terms(forms, language).iter().for_each(|term| hasher.bytes(term.as_bytes()));
+        for term in terms(forms, language) {
+            hasher.bytes(term.as_bytes());
+        }
     }
     assert_eq!(hasher.finish(), 13_850_553_281_439_618_244);
 }

@@ -189,7 +189,9 @@ impl<'r> TextReader<'r> {
                 }
                 any.combine(&each, |a, b| a | b);
             }
-            all.iter().for_each(|all| any.combine(all, |a, b| a & b));
+            if let Some(all) = &all {
+                any.combine(all, |a, b| a & b);
+            }
             if any.count() == 0 {
                 return Ok(any);
             }
@@ -331,7 +333,9 @@ impl Scores<'_> {
             let mut allowed = self.ids.as_ref().map(|_| Bits::of(&numbers, window));
             for filter in self.filters.iter().filter(|filter| !is_implied(filter)) {
                 let mut matching = reader.matching(filter, window)?;
-                allowed.iter().for_each(|allowed| matching.combine(allowed, |a, b| a & b));
+                if let Some(allowed) = &allowed {
+                    matching.combine(allowed, |a, b| a & b);
+                }
                 allowed = Some(matching);
             }
             if allowed.as_ref().is_some_and(|allowed| allowed.count() == 0) {

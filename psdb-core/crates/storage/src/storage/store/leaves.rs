@@ -96,7 +96,10 @@ impl Leaf {
     #[doc(hidden)]
     #[inline]
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (&[u8], LeafValue<'_>)> {
-        (self.from..self.page.count()).map(|at| (self.page.leaf_key(at), self.value(at)))
+        (self.from..self.page.count()).map(
+            #[inline(always)]
+            |at| (self.page.leaf_key(at), self.value(at)),
+        )
     }
 
     #[allow(clippy::inline_always, reason = "a scan calls this for each entry")]

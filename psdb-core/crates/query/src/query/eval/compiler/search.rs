@@ -129,7 +129,12 @@ impl Compiler<'_> {
         let (query, weights) = (Arc::unwrap_or_clone(query), (scored.key(), slot));
         Ok((
             subject,
-            Function::Score(Score { query, scored, weights, is_relative: name != "bm25" }),
+            Function::Score(Box::new(Score {
+                query,
+                scored,
+                weights,
+                is_relative: name != "bm25",
+            })),
         ))
     }
 
