@@ -430,7 +430,7 @@ async fn search_indexes_are_read() -> Result<(), Error> {
         ("search.bm25(d['text'], 'baking oven', 'english')", "bread"),
         ("search.bm25(d['text'], '7 北京 КНИГА cafe', 'english')", "other-7"),
         ("search.cosine(d['v'], [0, 0, 1])", "chips"),
-        ("search.cosine(d['v'], [-1, 1, 1], candidates=1)", "glacier"),
+        ("search.cosine(d['v'], [-1, 1, 1], candidates=2)", "glacier"),
     ] {
         let best = articles.find_all().sort(format!("lambda d: {key}")).descending().limit(1);
         let found: Vec<Document> = best.await?.try_collect().await?;

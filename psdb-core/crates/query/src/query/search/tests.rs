@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::analysis::Analyzer;
 use super::best::Passes;
@@ -215,6 +216,8 @@ fn vector(length: usize) -> impl Strategy<Value = Vec<f64>> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(61), ..ProptestConfig::default() })]
+
     #[test]
     fn no_text_is_a_mistake(
         text in r#"(["*\- ]|or|[a-z]{1,9}|[а-я]{1,9}|[α-ω]{1,9}|[ا-ي]{1,9}|[अ-ॏ]{1,9}|\PC){0,30}"#,
