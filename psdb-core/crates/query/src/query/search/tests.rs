@@ -106,6 +106,8 @@ fn words_match_as_in_a_search_box() {
         "\"to 北\"",
         "or",
         "mail or",
+        "fox or -wolf",
+        "-wolf or fox",
         "fox - quick",
         "(fox,quick)",
         "wolf OR dog OR fox red",
@@ -129,6 +131,7 @@ fn words_match_as_in_a_search_box() {
         "fox -\"quick red\"",
         "fox wolf or dog",
         "fox -qu*",
+        "fox or -red",
     ] {
         assert!(!matches(words, false), "{words}");
     }
@@ -153,6 +156,9 @@ fn functions_have_these_results() {
         ("[search.cosine(d.v, [-6, -8]), search.cosine(d.v, d.v)]", "[-1.0, 1.0]"),
         ("search.cosine(d.v, [1])", "the vectors have 2 and 1 elements"),
         ("search.cosine([0 * x for x in d.v], [1, 1])", "a vector of zeros has no cosine"),
+        ("search.cosine(d.v, [1e200, 1])", "too large or too small"),
+        ("search.cosine(d.v, [1e-200, 0])", "too large or too small"),
+        ("search.matches('fox', 'fox or -red')", "true"),
         ("search.dot(d.o.l, [1, 1])", "a vector must have numbers, not str"),
         ("search.dot(d.v, [1e308, 1e308])", "OverflowError"),
         ("search.dot(d.v, ['a'])", "a vector must be a list of numbers"),

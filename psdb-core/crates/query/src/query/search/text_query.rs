@@ -124,16 +124,13 @@ impl TextQuery {
 
         let mut is_alternative = false;
         for (at, (token, patterns)) in clauses.iter().enumerate() {
-            let is_wanted = |at| clauses.get(at).is_some_and(|it: &(Token, _)| !it.0.is_excluded);
+            let is_wanted = |at: usize| !clauses[at].0.is_excluded;
             if token.is_excluded {
                 let phrase = query.phrase(patterns);
                 query.excluded.push(phrase);
-            } else if token.is_or()
-                && !is_alternative
-                && is_wanted(at.wrapping_sub(1))
-                && is_wanted(at + 1)
-            {
-                is_alternative = true;
+            } else if token.is_or() && !is_alternative && (1..clauses.len() - 1).contains(&at) {
+                // An exclusion always applies, so an `or` beside it has no effect.
+                is_alternative = is_wanted(at - 1) && is_wanted(at + 1);
             } else {
                 let length = if any_word && !token.is_quoted { 1 } else { patterns.len() };
                 for phrase in patterns.chunks(length) {

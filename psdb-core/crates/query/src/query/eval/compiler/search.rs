@@ -154,9 +154,14 @@ impl Compiler<'_> {
             (a, b, other) = (b, a, constant);
         }
         if let (Metric::Cosine, Vector::Constant(vector)) = (metric, &other)
-            && vector.iter().all(|element| *element == 0.0)
+            && metric.of(vector, vector).is_err()
         {
-            return Err(invalid("a vector of zeros has no cosine", b.column, None));
+            let message = if vector.iter().all(|element| *element == 0.0) {
+                "a vector of zeros has no cosine"
+            } else {
+                "the numbers of this vector are too large or too small for a cosine"
+            };
+            return Err(invalid(message, b.column, None));
         }
         Ok((self.node(a)?, Function::Similarity { metric, other, candidates }))
     }
