@@ -132,8 +132,10 @@ impl<'a> Context<'a> {
         let (mut analyzer, mut terms) = (Analyzer::new(language), Vec::new());
         let _all = analysis::texts(value, self.meter, &mut |text| {
             analyzer.words(text, self.meter, &mut |word| {
-                self.meter.allocate(64 + word.term.len() as u64)?;
-                terms.push(Object::str(word.term));
+                for term in word.terms() {
+                    self.meter.allocate(64 + term.len() as u64)?;
+                    terms.push(Object::str(term));
+                }
                 Ok(ControlFlow::Continue(()))
             })
         })?;

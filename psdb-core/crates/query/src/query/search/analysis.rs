@@ -8,11 +8,16 @@
 //! *unit*, and a word is a unit with the next one (a bigram). The last unit of a run stands alone,
 //! so every unit begins a word.
 //!
+//! Stemmers need accents, but people often search without them. So a word is also found under the
+//! stem that it would have without accents, its *bare term*.
+//!
 //! Invariant: the terms of a text are a part of the format, with the number [`VERSION`]. The
 //! classes of characters are those of Unicode 14, and Unicode never changes the normal form of a
 //! character that exists.
 
 use std::ops::{ControlFlow, Range};
+
+use unicode_normalization::UnicodeNormalization as _;
 
 use super::Language;
 use super::characters::{Class, fold, without_accents};
@@ -38,12 +43,25 @@ pub(in crate::query) type Flow = Eval<ControlFlow<()>>;
 
 /// One word of a text.
 pub(in crate::query) struct Word<'w> {
-    pub(in crate::query) term: &'w str,
+    pub(super) term: &'w str,
+    /// Its bare term, if that is another one.
+    bare_term: Option<&'w str>,
     /// As the term, but not stemmed.
     pub(super) spelling: &'w str,
     /// Its place in the text.
     pub(super) bytes: Range<usize>,
     pub(super) form: Form,
+}
+
+impl<'w> Word<'w> {
+    /// The one or two different terms under which it is found.
+    pub(in crate::query) fn terms(&self) -> impl Iterator<Item = &'w str> + use<'w> {
+        std::iter::once(self.term).chain(self.bare_term)
+    }
+
+    fn unstemmed(term: &'w str, bytes: Range<usize>, form: Form) -> Word<'w> {
+        Word { term, bare_term: None, spelling: term, bytes, form }
+    }
 }
 
 /// How a word was cut from its text.
@@ -64,6 +82,7 @@ pub(in crate::query) struct Analyzer {
     language: Language,
     folded: String,
     term: String,
+    bare_term: String,
     spelling: String,
     /// The last unit, and where it begins, while its run goes on.
     unit: (String, Option<usize>),
@@ -71,8 +90,8 @@ pub(in crate::query) struct Analyzer {
 
 impl Analyzer {
     pub(in crate::query) fn new(language: Language) -> Analyzer {
-        let [folded, term, spelling, unit] = Default::default();
-        Analyzer { language, folded, term, spelling, unit: (unit, None) }
+        let [folded, term, bare_term, spelling, unit] = Default::default();
+        Analyzer { language, folded, term, bare_term, spelling, unit: (unit, None) }
     }
 
     /// Calls `visit` with each word of a text, until it returns `Break`.
@@ -94,8 +113,13 @@ impl Analyzer {
             }
             let class = Class::of(c);
             let flow = match (open, class) {
-                (_, Class::Mark) | (Some((Class::Letter, _)), Class::Letter) => continue,
-                (Some((Class::Letter, start)), _) => self.word(text, start..at, visit)?,
+                (_, Class::Mark)
+                | (Some((Class::Letter, _)), Class::Letter)
+                | (Some((Class::Raised, _)), Class::Raised) => continue,
+                (Some((Class::Letter | Class::Raised, start)), _) => {
+                    self.word(&text[start..at], start..at, visit)?
+                }
+                (Some((Class::Fraction, start)), _) => self.fraction(text, start..at, visit)?,
                 (Some((_, start)), _) => {
                     self.unit(text, start..at, class != Class::Unspaced, visit)?
                 }
@@ -109,13 +133,29 @@ impl Analyzer {
         Ok(ControlFlow::Continue(()))
     }
 
-    fn word(
+    /// `½` has the words of `1/2`.
+    fn fraction(
         &mut self,
         text: &str,
         bytes: Range<usize>,
         visit: &mut dyn FnMut(&Word<'_>) -> Flow,
     ) -> Flow {
-        fold(cut(&text[bytes.clone()], WORD_BYTES), self.language, &mut self.folded);
+        let written: String = cut(&text[bytes.clone()], WORD_BYTES).nfkc().collect();
+        for number in written.split('\u{2044}') {
+            if self.word(number, bytes.clone(), visit)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn word(
+        &mut self,
+        word: &str,
+        bytes: Range<usize>,
+        visit: &mut dyn FnMut(&Word<'_>) -> Flow,
+    ) -> Flow {
+        fold(cut(word, WORD_BYTES), self.language, &mut self.folded);
         without_accents(&self.folded, &mut self.spelling);
         // The rules of English know no accents, so `résumé` would get another stem than `resume`.
         let word = if self.language == Language::ENGLISH { &self.spelling } else { &self.folded };
@@ -125,8 +165,13 @@ impl Analyzer {
         if spelling.is_empty() {
             return Ok(ControlFlow::Continue(()));
         }
-        let term = if self.term.is_empty() { spelling } else { cut(&self.term, TERM_BYTES) };
-        visit(&Word { term, spelling, bytes, form: Form::Spaced })
+        let term = term_of(&self.term, spelling);
+        let mut bare_term = None;
+        if *word != self.spelling {
+            self.language.stem(&self.spelling, |stem| without_accents(stem, &mut self.bare_term));
+            bare_term = Some(term_of(&self.bare_term, spelling)).filter(|bare| *bare != term);
+        }
+        visit(&Word { term, bare_term, spelling, bytes, form: Form::Spaced })
     }
 
     fn unit(
@@ -142,7 +187,7 @@ impl Analyzer {
         if let Some(start) = start.take() {
             before.push_str(&self.folded);
             let (term, second) = (cut(before, TERM_BYTES), Form::Bigram(bytes.start));
-            let bigram = Word { term, spelling: term, bytes: start..bytes.end, form: second };
+            let bigram = Word::unstemmed(term, start..bytes.end, second);
             if visit(&bigram)?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
@@ -151,12 +196,17 @@ impl Analyzer {
 
         if is_last {
             let term = cut(&self.folded, TERM_BYTES);
-            return visit(&Word { term, spelling: term, bytes, form });
+            return visit(&Word::unstemmed(term, bytes, form));
         }
         before.clone_from(&self.folded);
         *start = Some(bytes.start);
         Ok(ControlFlow::Continue(()))
     }
+}
+
+/// A stemmer may leave nothing of a word.
+fn term_of<'w>(stem: &'w str, spelling: &'w str) -> &'w str {
+    if stem.is_empty() { spelling } else { cut(stem, TERM_BYTES) }
 }
 
 fn cut(text: &str, bytes: usize) -> &str {

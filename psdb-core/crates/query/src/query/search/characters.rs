@@ -22,6 +22,10 @@ static TABLE: [OnceLock<Box<[Character]>>; 512] = [const { OnceLock::new() }; 51
 pub(super) enum Class {
     Separator,
     Letter,
+    /// A superscript digit or a number in a circle. It is no part of the word before it.
+    Raised,
+    /// Such as `½`.
+    Fraction,
     Unspaced,
     /// It belongs to the character before it.
     Mark,
@@ -80,6 +84,8 @@ impl Class {
             | '\u{4e00}'..='\u{9fff}'
             | '\u{20000}'..='\u{2f7ff}'
             | '\u{30000}'..='\u{3fffd}' => Class::Unspaced,
+            '²' | '³' | '¹' | '⁰' | '⁴'..='⁹' | '①'..='⒛' => Class::Raised,
+            '¼'..='¾' | '⅐'..='⅟' | '↉' => Class::Fraction,
             // The vowels and final consonants of Hangul, and the marks of narrow Katakana.
             '\u{1160}'..='\u{11ff}' | '\u{ff9e}' | '\u{ff9f}' => Class::Mark,
             _ if is_ignored(c) || unicode::is_mark(c) => Class::Mark,
@@ -148,7 +154,7 @@ fn fold_any(word: &str, is_turkish: bool, out: &mut String) {
         match c {
             'I' if is_turkish => lower.push('ı'),
             'İ' => lower.push('i'),
-            // Such as the slash of a fraction.
+            // Such as the brackets of `⑴`.
             _ if Class::by_rules(c) == Class::Separator => {}
             _ => match unicode::decimal(c).and_then(|digit| char::from_digit(digit, 10)) {
                 Some(digit) => lower.push(digit),

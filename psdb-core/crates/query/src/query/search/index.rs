@@ -270,14 +270,17 @@ fn terms(value: &Object<'_>, language: Language) -> Eval<Indexed> {
         return Ok(Indexed::Unindexed);
     }
 
-    // Each word: the first bytes of its term as a number, its place in `all`, and its inflection.
+    // Each term of each word: its first bytes as a number, its place in `all`, and its inflection.
     let (mut all, mut words) = (String::with_capacity(bytes), Vec::with_capacity(bytes / 4));
-    let mut analyzer = Analyzer::new(language);
+    let (mut analyzer, mut length) = (Analyzer::new(language), 0);
     let _all = analysis::texts(value, &meter, &mut |text| {
         analyzer.words(text, &meter, &mut |word| {
-            let place = all.len()..all.len() + word.term.len();
-            words.push((head(word.term.as_bytes()), place, word.term != word.spelling));
-            all.push_str(word.term);
+            length += 1;
+            for term in word.terms() {
+                let place = all.len()..all.len() + term.len();
+                words.push((head(term.as_bytes()), place, term != word.spelling));
+                all.push_str(term);
+            }
             Ok(ControlFlow::Continue(()))
         })
     })?;
@@ -290,7 +293,7 @@ fn terms(value: &Object<'_>, language: Language) -> Eval<Indexed> {
     let mut terms = Terms {
         text: String::with_capacity(all.len()),
         each: Vec::with_capacity(words.len()),
-        length: words.len() as u32,
+        length,
     };
     for same in words.chunk_by(|a, b| a.0 == b.0 && term(a) == term(b)) {
         terms.text.push_str(term(&same[0]));

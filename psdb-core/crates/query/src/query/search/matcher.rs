@@ -102,7 +102,7 @@ impl TextQuery {
                 is_counted[*hit] |= self.patterns[*hit].prefix.is_none();
             }
             for prefix in &self.prefixes {
-                is_counted[*prefix] |= self.patterns[*prefix].begins(word.term);
+                is_counted[*prefix] |= word.terms().any(|it| self.patterns[*prefix].begins(it));
             }
             Ok(ControlFlow::Continue(()))
         };
@@ -115,7 +115,7 @@ impl TextQuery {
     /// Puts the patterns that a word matches into `hits`.
     fn hits(&self, word: &Word<'_>, meter: &Meter, hits: &mut Vec<usize>) -> Eval<()> {
         hits.clear();
-        hits.extend(self.whole_word(word.term));
+        hits.extend(word.terms().filter_map(|term| self.whole_word(term)));
         hits.extend(self.prefixes.iter().filter(|at| self.patterns[**at].accepts(word)));
         meter.charge((self.prefixes.len() / COMPARISONS_PER_STEP) as u64)
     }

@@ -80,7 +80,7 @@ impl Pattern {
             word.spelling.starts_with(prefix)
                 && (self.begins(word.term) || prefix.starts_with(word.term))
         };
-        word.term == self.term || self.prefix.as_ref().is_some_and(is_begun)
+        word.terms().any(|term| term == self.term) || self.prefix.as_ref().is_some_and(is_begun)
     }
 }
 
