@@ -161,7 +161,7 @@ impl IndexDefinition {
         fields: &[String],
         kind: SearchKind,
     ) -> Result<IndexDefinition> {
-        let plain = IndexDefinition::new(name, fields)?;
+        let plain = IndexDefinition::with_paths(name, fields, search::lambda_path)?;
         let is_list = |field: &String| FieldPath::split_list(field).is_ok_and(|it| it.len() > 1);
         let (false, [field]) = (fields.iter().any(is_list), &plain.fields[..]) else {
             let reason = "a search index has one field; for the texts of several, create it on a \

@@ -47,6 +47,15 @@ impl IndexDefinition {
         name: Option<&str>,
         fields: impl IntoIterator<Item = F>,
     ) -> Result<IndexDefinition> {
+        IndexDefinition::with_paths(name, fields, index_lambda::path)
+    }
+
+    /// As [`IndexDefinition::new`], with the function that makes a path of a lambda.
+    pub(super) fn with_paths<F: Into<String>>(
+        name: Option<&str>,
+        fields: impl IntoIterator<Item = F>,
+        lambda_path: fn(&str) -> Result<FieldPath>,
+    ) -> Result<IndexDefinition> {
         let fields: Vec<F> = fields.into_iter().collect();
         check_field_count(fields.len())?;
 
@@ -56,7 +65,7 @@ impl IndexDefinition {
             let field = field.into();
             let is_lambda = FieldPath::is_lambda(&field);
             let path = if is_lambda {
-                index_lambda::path(&Lambda::explicit_text(&field)?)
+                lambda_path(&Lambda::explicit_text(&field)?)
             } else {
                 read_field_path(&field)
             }?;

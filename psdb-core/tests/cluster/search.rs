@@ -337,11 +337,18 @@ async fn definitions_are_checked_and_plans_name_what_is_missing() -> Result<()> 
             .await?
             .is_empty()
     );
-    for body in ["search.matches(d['text'], 'a')", "search.bm25(d['text'], 'a') > 1"] {
+    let (to_create, to_change) = (
+        "'index create title text=none' would help",
+        "index text:text has text=english, but the query needs text=none;",
+    );
+    for (body, advice) in [
+        ("search.matches(d['title'], 'a')", to_create),
+        ("search.bm25(d['title'], 'a') > 1", to_create),
+        ("search.matches(d['text'], 'a')", to_change),
+    ] {
         let denied = all.count(format!("lambda d: {body}")).await;
-        let advice = "'index create text text=none' would help";
         assert!(
-            matches!(&denied, Err(Error::FullScanDenied { advice: it }) if it == advice),
+            matches!(&denied, Err(Error::FullScanDenied { advice: it }) if it.starts_with(advice)),
             "{denied:?}"
         );
     }
@@ -361,5 +368,54 @@ async fn indexes_and_scores_wait_for_level_5() -> Result<()> {
         assert!(refused.contains("search by words or vectors"), "{refused}");
     }
     assert!(articles.list_indexes().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn words_typed_without_accents_are_found_with_a_stemmer() -> Result<()> {
+    let cluster = Cluster::builder().seed(6_112).start().await?;
+    let texts = cluster.client().create_database("texts").await?;
+    let all = ["première université", "universités", "universite premiere", "un univers", "rien"];
+    let text = |n: usize| json!({"_id": format!("{n:03}"), "t": all[n % 5].repeat(1 + n / 90)});
+    texts.insert_all((0..100).map(text)).await?;
+    let field = SearchField::new("t")?.in_language(Language::named("french")?);
+
+    let mut answers: Vec<Vec<Value>> = Vec::new();
+    for is_indexed in [false, true] {
+        let mut answer = Vec::new();
+        for words in
+            ["universite", "université", "\"premiere universite\"", "universi*", "un -premiere"]
+        {
+            let filter = || field.matches(words, false, None);
+            answer.push(texts.count(filter()?).await?.count.into());
+            let best = texts.find(filter()?).sort(field.bm25(words)).descending().limit(30);
+            answer.extend(best.select(field.bm25(words)).await?.try_collect::<Vec<Value>>().await?);
+        }
+        answers.push(answer);
+        if !is_indexed {
+            texts.create_index("t").text("french").await?;
+        }
+    }
+    assert_eq!(answers[0], answers[1]);
+    let phrase = field.matches("\"premiere universite\"", false, None)?;
+    assert_eq!(ids(texts.find(phrase).limit(2)).await?, ["000", "005"]);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_default_counts_and_a_wrong_length_is_named() -> Result<()> {
+    let cluster = Cluster::builder().seed(6_113).start().await?;
+    let points = cluster.client().create_database("points").await?;
+    points.insert_all([json!({"_id": "has", "v": [0, 1]}), json!({"_id": "lacks"})]).await?;
+    let with_default = "lambda d: d.get('v', [1, 0])";
+    points.create_index(with_default).vector(2).name("v").await?;
+    points.set_deny_full_scan(true).await?;
+
+    let field = SearchField::new(with_default)?;
+    let nearest =
+        |to| points.find_all().sort(field.similarity(Metric::Distance, to, None)).limit(1);
+    assert_eq!(ids(nearest(&[1.0, 0.0])).await?, ["lacks"]);
+    let refused = refusal(nearest(&[1.0, 0.0, 0.0]).await);
+    assert!(refused.contains("index v has vector=2, but the query needs vector=3"), "{refused}");
     Ok(())
 }

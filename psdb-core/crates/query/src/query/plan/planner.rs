@@ -190,7 +190,9 @@ pub(crate) fn suggest_search_index(
     let known = request.filter.and_then(Program::known_condition);
     let of_filter =
         known.map_or(&[][..], KnownCondition::conditions).iter().find_map(|it| match it {
-            Condition::Words(words) if words.access(indexes).is_none() => Some(words.advice()),
+            Condition::Words(words) if words.access(indexes).is_none() => {
+                Some(words.advice(indexes))
+            }
             _ => None,
         });
     of_filter.or_else(|| sum_of(request)?.advice(indexes)).filter(|_| !request.strict)

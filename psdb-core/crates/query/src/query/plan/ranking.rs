@@ -116,7 +116,7 @@ impl<'k> Sum<'k> {
         self.calls.iter().find_map(|(call, is_high)| {
             let kind = kind_for(call, *is_high)?;
             let is_missing = OpenIndex::find(indexes, &call.subject, kind).is_none();
-            is_missing.then(|| kind.advice(&call.subject))
+            is_missing.then(|| kind.advice(&call.subject, indexes))
         })
     }
 }

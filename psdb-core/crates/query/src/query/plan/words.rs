@@ -41,8 +41,8 @@ impl WordsCondition {
     }
 
     /// A sentence about the index that it needs.
-    pub(crate) fn advice(&self) -> String {
-        self.kind().advice(&self.call.subject)
+    pub(crate) fn advice(&self, indexes: &[OpenIndex]) -> String {
+        self.kind().advice(&self.call.subject, indexes)
     }
 
     fn kind(&self) -> SearchKind {

@@ -122,8 +122,8 @@ impl ScoredWords {
             Ok(())
         };
 
-        let kind = SearchKind::Text(language);
-        if let Some(index) = OpenIndex::find(&source.search_indexes()?, subject.code(), kind) {
+        let (kind, indexes) = (SearchKind::Text(language), source.search_indexes()?);
+        if let Some(index) = OpenIndex::find(&indexes, subject.code(), kind) {
             let mut counts = TextReader::new(&index, meter).counts(&query)?;
             index.visit_unindexed(meter, &mut |id| match source.document(id)? {
                 Some(document) => add(&mut counts, document.root(), meter),
@@ -133,7 +133,7 @@ impl ScoredWords {
         }
 
         if deny_full_scan {
-            return Err(Error::FullScanDenied { advice: kind.advice(subject.code()) });
+            return Err(Error::FullScanDenied { advice: kind.advice(subject.code(), &indexes) });
         }
         meter.expect(source.count())?;
         let scan = (&ChosenPlan::default(), Some(subject));

@@ -2,10 +2,10 @@
 //!
 //! Invariant: the words and the vector are parameters. They never become a part of a text.
 
-use super::{Language, MODULE, Metric};
+use super::{Language, MODULE, Metric, lambda_path};
 use crate::query::syntax::ast::{Kind, Node};
 use crate::query::syntax::{parser, printer};
-use crate::query::{Lambda, Parameters, index_lambda, lambda};
+use crate::query::{Lambda, Parameters, lambda};
 use crate::types::{Error, FieldPath, Result, Value, read_field_path};
 
 /// The names of the parameters.
@@ -42,7 +42,7 @@ impl SearchField {
     /// [`Error::InvalidName`] and [`Error::InvalidQuery`].
     pub fn new(field: &str) -> Result<SearchField> {
         let path = if FieldPath::is_lambda(field) {
-            index_lambda::path(&Lambda::explicit_text(field)?)?
+            lambda_path(&Lambda::explicit_text(field)?)?
         } else {
             read_field_path(field)?
         };

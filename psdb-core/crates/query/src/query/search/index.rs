@@ -118,7 +118,16 @@ impl SearchKind {
     }
 
     /// A sentence with the command that creates such an index for the value of `subject`.
-    pub(in crate::query) fn advice(self, subject: &Code) -> String {
+    pub(in crate::query) fn advice(self, subject: &Code, indexes: &[OpenIndex]) -> String {
+        // Then the mistake is probably in the query, and the default name is taken.
+        let mut others = indexes.iter().map(|open| &open.index);
+        if let Some(other) = others.find(|it| it.kind.name() == self.name() && it.serves(subject)) {
+            let SearchIndex { name, kind, .. } = &**other;
+            return format!(
+                "index {name} has {kind}, but the query needs {self}; change the query, or create \
+                 such an index with another name"
+            );
+        }
         let Some(path) = path_read_by(subject) else {
             return format!("an index with {self} on a lambda with the same expression would help");
         };
@@ -238,6 +247,16 @@ impl PartialEq for OpenIndex {
 }
 
 impl Eq for OpenIndex {}
+
+/// Checks a lambda, and returns it as the path of a search index. A default of `get` stays if it
+/// has words or is a vector.
+#[doc(hidden)]
+pub fn lambda_path(text: &str) -> Result<FieldPath> {
+    let (path, program) = (index_lambda::path(text)?, Program::compile(text)?);
+    let is_same =
+        path.lambda().is_some() || path_read_by(program.with_constants().code()).is_some();
+    Ok(if is_same { path } else { FieldPath::of_lambda(program.text()) })
+}
 
 /// The path that `subject` reads, if it has neither words nor a vector where that is missing.
 fn path_read_by(subject: &Code) -> Option<FieldPath> {

@@ -37,6 +37,7 @@ pub use checksum::Checksum;
 pub use field::SearchField;
 pub use index::{
     Indexed, LookAtSome, LookAtStored, OpenIndex, SearchIndex, SearchKind, StoredEntries,
+    lambda_path,
 };
 pub use language::Language;
 pub use metric::Metric;
