@@ -45,7 +45,7 @@ pub(in crate::query) type Flow = Eval<ControlFlow<()>>;
 pub(in crate::query) struct Word<'w> {
     pub(super) term: &'w str,
     /// Its bare term, if that is another one.
-    bare_term: Option<&'w str>,
+    pub(super) bare_term: Option<&'w str>,
     /// As the term, but not stemmed.
     pub(super) spelling: &'w str,
     /// Its place in the text.

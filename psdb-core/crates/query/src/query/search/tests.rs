@@ -84,6 +84,23 @@ fn the_analysis_of_version_1_stays() {
 }
 
 #[test]
+fn a_word_is_found_by_its_plain_spelling() {
+    for (language, text, words) in [
+        ("turkish", "İslami", "Islami"),
+        ("turkish", "öncesi", "ONCESI"),
+        ("turkish", "Miller", "MILLER"),
+        ("turkish", "MILLER", "miller"),
+        ("turkish", "ışıklar", "ISIKLAR"),
+        ("turkish", "ışıklar", "IŞIK"),
+        ("greek", "προϊόν", "προιο*"),
+    ] {
+        let call = lambda("lambda d: search.matches(text, words, language)");
+        let call = call.bind("text", text).bind("words", words).bind("language", language);
+        assert_eq!(run(&call), "true", "{words} in {text}");
+    }
+}
+
+#[test]
 fn words_match_as_in_a_search_box() {
     let text = "The quick, red fox was running to 北京大学; send an e-mail or not";
     let matches = |words: &str, any_word: bool| {

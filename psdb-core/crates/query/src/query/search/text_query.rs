@@ -78,7 +78,7 @@ impl Pattern {
     pub(super) fn accepts(&self, word: &Word<'_>) -> bool {
         let is_begun = |prefix: &String| {
             word.spelling.starts_with(prefix)
-                && (self.begins(word.term) || prefix.starts_with(word.term))
+                && word.terms().any(|term| self.begins(term) || prefix.starts_with(term))
         };
         word.terms().any(|term| term == self.term) || self.prefix.as_ref().is_some_and(is_begun)
     }
@@ -202,7 +202,10 @@ impl Token<'_> {
     fn patterns(&self, analyzer: &mut Analyzer, is_split: bool) -> Vec<Pattern> {
         let mut words = Vec::new();
         let _is_within_limits = analyzer.words(self.text, &Meter::default(), &mut |word| {
-            words.push((word.term.to_owned(), word.spelling.to_owned(), word.form));
+            // Typed without accents, the Turkish `I` stands for `ı` and for `i`.
+            let is_bare = self.text[word.bytes.clone()].is_ascii();
+            let term = word.bare_term.filter(|_| is_bare).unwrap_or(word.term);
+            words.push((term.to_owned(), word.spelling.to_owned(), word.form));
             Ok(ControlFlow::Continue(()))
         });
 
