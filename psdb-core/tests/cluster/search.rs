@@ -376,6 +376,7 @@ async fn words_typed_without_accents_are_found_with_a_stemmer() -> Result<()> {
     let cluster = Cluster::builder().seed(6_112).start().await?;
     let texts = cluster.client().create_database("texts").await?;
     let all = ["première université", "universités", "universite premiere", "un univers", "rien"];
+    let all = all.map(|text| format!("{text} "));
     let text = |n: usize| json!({"_id": format!("{n:03}"), "t": all[n % 5].repeat(1 + n / 90)});
     texts.insert_all((0..100).map(text)).await?;
     let field = SearchField::new("t")?.in_language(Language::named("french")?);
@@ -383,9 +384,16 @@ async fn words_typed_without_accents_are_found_with_a_stemmer() -> Result<()> {
     let mut answers: Vec<Vec<Value>> = Vec::new();
     for is_indexed in [false, true] {
         let mut answer = Vec::new();
-        for words in
-            ["universite", "université", "\"premiere universite\"", "universi*", "un -premiere"]
-        {
+        for words in [
+            "universite",
+            "université",
+            "université univers universite",
+            "\"premiere universite\"",
+            "\"première université\"",
+            "universi*",
+            "un -premiere",
+            "universite -première",
+        ] {
             let filter = || field.matches(words, false, None);
             answer.push(texts.count(filter()?).await?.count.into());
             let best = texts.find(filter()?).sort(field.bm25(words)).descending().limit(30);
@@ -399,6 +407,7 @@ async fn words_typed_without_accents_are_found_with_a_stemmer() -> Result<()> {
     assert_eq!(answers[0], answers[1]);
     let phrase = field.matches("\"premiere universite\"", false, None)?;
     assert_eq!(ids(texts.find(phrase).limit(2)).await?, ["000", "005"]);
+    assert_eq!(texts.count(field.matches("première", false, None)?).await?.count, 40);
     Ok(())
 }
 

@@ -8,8 +8,8 @@
 //! *unit*, and a word is a unit with the next one (a bigram). The last unit of a run stands alone,
 //! so every unit begins a word.
 //!
-//! Stemmers need accents, but people often search without them. So a word is also found under the
-//! stem that it would have without accents, its *bare term*.
+//! Stemmers need accents, but people often write without them. So a word also has the stem that it
+//! would have without accents, its *bare term*. Two words match if they share a term.
 //!
 //! Invariant: the terms of a text are a part of the format, with the number [`VERSION`]. The
 //! classes of characters are those of Unicode 14, and Unicode never changes the normal form of a

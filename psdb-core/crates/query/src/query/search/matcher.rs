@@ -9,6 +9,7 @@ use super::text_query::TextQuery;
 use crate::query::Meter;
 use crate::query::eval::exception::Eval;
 use crate::query::eval::object::Object;
+use crate::sorted::Sort as _;
 
 /// How many comparisons of a word with a pattern count as one step.
 const COMPARISONS_PER_STEP: usize = 4;
@@ -91,33 +92,44 @@ impl TextQuery {
     ) -> Eval<Frequencies> {
         let patterns = self.patterns.len();
         meter.charge((patterns / COMPARISONS_PER_STEP) as u64)?;
-        let (mut matching, mut is_counted) = (vec![0; patterns], vec![false; patterns]);
-        let (mut length, mut hits) = (0, Vec::new());
+        let (mut of_terms, mut is_counted) = (vec![[0; 2]; patterns], vec![false; patterns]);
+        let mut length = 0;
 
         let mut count = |word: &Word<'_>| {
             length += 1;
-            self.hits(word, meter, &mut hits)?;
-            for hit in &hits {
-                matching[*hit] += 1;
-                is_counted[*hit] |= self.patterns[*hit].prefix.is_none();
+            let mut compared = self.prefixes.len();
+            for whole in self.whole_terms(word) {
+                compared += 1;
+                of_terms[whole.pattern][whole.place] += 1;
+                is_counted[whole.pattern] = true;
             }
-            for prefix in &self.prefixes {
-                is_counted[*prefix] |= word.terms().any(|it| self.patterns[*prefix].begins(it));
+            for at in &self.prefixes {
+                let prefix = &self.patterns[*at];
+                of_terms[*at][0] += u64::from(prefix.accepts(word));
+                is_counted[*at] |= word.terms().any(|it| prefix.begins(it));
             }
+            meter.charge((compared / COMPARISONS_PER_STEP) as u64)?;
             Ok(ControlFlow::Continue(()))
         };
         let mut analyzer = Analyzer::new(self.language);
         let _all =
             analysis::texts(value, meter, &mut |text| analyzer.words(text, meter, &mut count))?;
+        // An index does not show which words have both terms, so the more frequent one counts.
+        let matching = of_terms.into_iter().map(|[a, b]| a.max(b)).collect();
         Ok(Frequencies { length, matching, is_counted })
     }
 
     /// Puts the patterns that a word matches into `hits`.
     fn hits(&self, word: &Word<'_>, meter: &Meter, hits: &mut Vec<usize>) -> Eval<()> {
         hits.clear();
-        hits.extend(word.terms().filter_map(|term| self.whole_word(term)));
+        hits.extend(self.whole_terms(word).map(|whole| whole.pattern));
+        if hits.len() > 1 {
+            hits.sort_small();
+            hits.dedup();
+        }
+        let compared = hits.len() + self.prefixes.len();
         hits.extend(self.prefixes.iter().filter(|at| self.patterns[**at].accepts(word)));
-        meter.charge((self.prefixes.len() / COMPARISONS_PER_STEP) as u64)
+        meter.charge((compared / COMPARISONS_PER_STEP) as u64)
     }
 
     /// Calls `found` with each phrase in a text and its bytes, in the order of their last words.

@@ -84,7 +84,7 @@ fn the_analysis_of_version_1_stays() {
 }
 
 #[test]
-fn a_word_is_found_by_its_plain_spelling() {
+fn a_word_is_found_with_and_without_its_accents() {
     for (language, text, words) in [
         ("turkish", "İslami", "Islami"),
         ("turkish", "öncesi", "ONCESI"),
@@ -92,6 +92,11 @@ fn a_word_is_found_by_its_plain_spelling() {
         ("turkish", "MILLER", "miller"),
         ("turkish", "ışıklar", "ISIKLAR"),
         ("turkish", "ışıklar", "IŞIK"),
+        ("turkish", "öncesi", "ÖNCESI"),
+        ("turkish", "İnsan", "i\u{307}nsan"),
+        ("turkish", "eski arkadasi", "\"eski arkadaşı\""),
+        ("french", "universite", "université"),
+        ("french", "universites", "universite université"),
         ("greek", "προϊόν", "προιο*"),
     ] {
         let call = lambda("lambda d: search.matches(text, words, language)");

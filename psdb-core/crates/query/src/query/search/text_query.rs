@@ -41,8 +41,8 @@ pub(in crate::query) struct TextQuery {
     pub(super) excluded: Vec<usize>,
     /// The patterns of the required phrases, each once.
     pub(super) scored: Vec<usize>,
-    /// The patterns that are whole words, in the order of their terms.
-    whole: Vec<usize>,
+    /// The terms of the patterns that are whole words, in order.
+    whole: Vec<WholeTerm>,
     /// The other patterns.
     pub(super) prefixes: Vec<usize>,
     /// For each pattern, the phrases that begin with it.
@@ -53,10 +53,21 @@ pub(in crate::query) struct TextQuery {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pattern {
     pub(super) term: String,
+    /// The bare term of a whole word, if that is another one. A text needs one of the two.
+    pub(super) bare_term: Option<String>,
     /// How it is spelt, if it is only the beginning of a word.
     pub(super) prefix: Option<String>,
     /// Whether it is one unit of a script without spaces.
     pub(super) is_unit: bool,
+}
+
+/// One of the terms of a pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct WholeTerm {
+    term: String,
+    pub(super) pattern: usize,
+    /// Its place in [`Pattern::terms`].
+    pub(super) place: usize,
 }
 
 /// A part of the text between spaces, or in quotes.
@@ -68,13 +79,22 @@ struct Token<'t> {
 }
 
 impl Pattern {
+    pub(super) fn terms(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.term).chain(&self.bare_term)
+    }
+
+    /// Whether the postings of one term are all that it matches.
+    pub(super) fn is_one_term(&self) -> bool {
+        self.prefix.is_none() && self.bare_term.is_none()
+    }
+
     /// Whether a term begins with this prefix, or with its stem.
     pub(super) fn begins(&self, term: &str) -> bool {
         self.prefix.as_ref().is_some_and(|it| term.starts_with(it) || term.starts_with(&self.term))
     }
 
-    /// Whether a word of a text matches. An index has only terms, so these have to fit too:
-    /// `runn*` finds `running` under `run`.
+    /// Whether a word of a text matches this prefix. An index has only terms, so these have to fit
+    /// too: `runn*` finds `running` under `run`.
     pub(super) fn accepts(&self, word: &Word<'_>) -> bool {
         let is_begun = |prefix: &String| {
             word.spelling.starts_with(prefix)
@@ -140,17 +160,24 @@ impl TextQuery {
             }
         }
 
-        let patterns = &query.patterns;
-        (query.prefixes, query.whole) =
-            (0..patterns.len()).partition(|at| patterns[*at].prefix.is_some());
-        query.whole.sort_small_by_key(|at| &patterns[*at].term);
+        for (at, pattern) in query.patterns.iter().enumerate() {
+            if pattern.prefix.is_some() {
+                query.prefixes.push(at);
+            } else {
+                let whole = |(place, term)| WholeTerm { term, pattern: at, place };
+                query.whole.extend(pattern.terms().cloned().enumerate().map(whole));
+            }
+        }
+        query.whole.sort_small_by(|a, b| a.term.cmp(&b.term));
         Ok(query)
     }
 
-    /// The pattern that is the whole word with this term.
-    pub(super) fn whole_word(&self, term: &str) -> Option<usize> {
-        let found = self.whole.binary_search_by(|at| self.patterns[*at].term.as_str().cmp(term));
-        found.ok().map(|at| self.whole[at])
+    /// The terms of whole words that a word of a text has.
+    pub(super) fn whole_terms(&self, word: &Word<'_>) -> impl Iterator<Item = &WholeTerm> {
+        word.terms().flat_map(|term| {
+            let first = self.whole.partition_point(|it| it.term.as_str() < term);
+            self.whole[first..].iter().take_while(move |it| it.term == term)
+        })
     }
 
     /// Whether an index can find the texts that match. It cannot if words are only excluded.
@@ -202,20 +229,19 @@ impl Token<'_> {
     fn patterns(&self, analyzer: &mut Analyzer, is_split: bool) -> Vec<Pattern> {
         let mut words = Vec::new();
         let _is_within_limits = analyzer.words(self.text, &Meter::default(), &mut |word| {
-            // Typed without accents, the Turkish `I` stands for `ı` and for `i`.
-            let is_bare = self.text[word.bytes.clone()].is_ascii();
-            let term = word.bare_term.filter(|_| is_bare).unwrap_or(word.term);
-            words.push((term.to_owned(), word.spelling.to_owned(), word.form));
+            let terms = (word.term.to_owned(), word.bare_term.map(str::to_owned));
+            words.push((terms, word.spelling.to_owned(), word.form));
             Ok(ControlFlow::Continue(()))
         });
 
         // In a text, the run of a last unit may go on. Then that unit only begins a word.
         let last = words.len().saturating_sub(1);
-        let pattern = |(at, (term, spelling, form))| {
+        let pattern = |(at, ((term, bare_term), spelling, form))| {
             let is_last = is_split || at == last;
             let is_unit = is_last && form == Form::Unit;
             let prefix = (is_unit || self.is_prefix && at == last).then_some(spelling);
-            (!is_last || form != Form::Tail).then_some(Pattern { term, prefix, is_unit })
+            let bare_term = if prefix.is_none() { bare_term } else { None };
+            (!is_last || form != Form::Tail).then_some(Pattern { term, bare_term, prefix, is_unit })
         };
         words.into_iter().enumerate().filter_map(pattern).collect()
     }

@@ -67,7 +67,7 @@ impl<'r> TextReader<'r> {
         let [documents, words] = self.pair(TOTALS)?.unwrap_or_default();
         let containing = |at: &usize| {
             let pattern = &query.patterns[*at];
-            if pattern.prefix.is_none() {
+            if pattern.is_one_term() {
                 return self.count_postings(pattern);
             }
             let mut count = 0;
@@ -280,7 +280,9 @@ enum Terms {
 fn ranges(pattern: &Pattern, from: u64, reach: Reach) -> Vec<(Vec<u8>, Vec<u8>, Terms)> {
     let key = |term: &str, end: &[u8]| [&[BLOCK], term.as_bytes(), end].concat();
     let one = |term: &str, terms| (postings::key_of_block(term, from), key(term, &[1]), terms);
-    let Some(prefix) = &pattern.prefix else { return vec![one(&pattern.term, Terms::One)] };
+    let Some(prefix) = &pattern.prefix else {
+        return pattern.terms().map(|term| one(term, Terms::One)).collect();
+    };
 
     let beginnings = match (prefix.starts_with(&pattern.term), pattern.term.starts_with(prefix)) {
         (true, _) => vec![&pattern.term],
@@ -376,17 +378,18 @@ impl Scores<'_> {
                     scored.set(at);
                 }
             };
-            if pattern.prefix.is_none() {
+            if pattern.is_one_term() {
                 let look = |at, posting: Posting| add(at, posting.frequency, posting.length);
                 reader.postings(pattern, window, Reach::Any, look)?;
                 continue;
             }
 
-            // All words with a prefix count as one word.
+            // All words with a prefix count as one word. Of two terms, the more frequent counts.
+            let join = if pattern.prefix.is_some() { u32::saturating_add } else { u32::max };
             let mut having = Bits::new(window);
             sums.resize((window.end - window.start) as usize, (0, 0));
             reader.postings(pattern, window, Reach::Any, |at, posting| {
-                sums[at] = (sums[at].0.saturating_add(posting.frequency), posting.length);
+                sums[at] = (join(sums[at].0, posting.frequency), posting.length);
                 having.set(at);
             })?;
             for at in having.iter() {
