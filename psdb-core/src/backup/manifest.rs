@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{self, corrupt, newer};
 use crate::env::{Disk, File};
 use crate::protocol::{DatabaseTotals, IndexDefinition, SavedUsers, TokenMark};
+use crate::raft::StateError;
 use crate::types::{DocumentId, Result, ShardId, Timestamp};
 
 /// The most blocks in one item.
@@ -159,7 +160,7 @@ impl SavedBackup {
     pub(super) fn read(disk: &dyn Disk, file: &dyn File, path: &Path) -> Result<SavedBackup> {
         let (head, mut offset) = record::read::<Head>(disk, file, path, 0)?;
         let Head { number, cluster, began_at, spread, items } = head;
-        let mut databases = Vec::new();
+        let mut databases: Vec<SavedDatabase> = Vec::new();
         let mut users: Option<SavedUsers> = None;
         let mut blocks = Vec::new();
         let mut tokens = None;
@@ -182,6 +183,10 @@ impl SavedBackup {
         let length = file.len().map_err(|error| record::storage_error("read", path, &error))?;
         if length != offset {
             return Err(corrupt(path, offset, "there are bytes behind the last record"));
+        }
+
+        if databases.iter().flat_map(|it| &it.indexes).any(IndexDefinition::lacks_stemmer) {
+            return Err(newer(path, &StateError::NoStemmers.to_string()));
         }
 
         let is_partial = users.as_ref().is_some_and(|saved| saved.users.is_empty());

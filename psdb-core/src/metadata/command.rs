@@ -310,6 +310,19 @@ pub struct Registration {
     pub traits: WorkerTraits,
 }
 
+impl Command {
+    /// The definitions that it gives to a database.
+    pub(super) fn new_definitions(&self) -> &[IndexDefinition] {
+        match self {
+            Command::CreateDatabase { indexes: wanted, .. } | Command::Redefine { wanted, .. } => {
+                wanted
+            }
+            Command::CreateIndex { index, .. } => std::slice::from_ref(index),
+            _ => &[],
+        }
+    }
+}
+
 #[cfg(test)]
 impl Registration {
     /// A worker at its `incarnation`-th start.

@@ -74,7 +74,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::PageKey;
-use crate::protocol::{AccessRules, DatabaseInfo, DatabaseState};
+use crate::protocol::{AccessRules, DatabaseInfo, DatabaseState, IndexDefinition};
 use crate::raft::{Position, StateError, StateMachine};
 use crate::sharding::ShardMap;
 use crate::storage::{BPlusTree, Snapshot, Store};
@@ -355,10 +355,13 @@ impl StateMachine for Metadata {
     }
 
     fn open(trees: &Snapshot) -> Result<Metadata, StateError> {
-        match trees.get(TREE, KEY)? {
-            Some(bytes) => Metadata::load(&mut &bytes[..]),
-            None => Ok(Metadata::default()),
+        let Some(bytes) = trees.get(TREE, KEY)? else { return Ok(Metadata::default()) };
+        let metadata = Metadata::load(&mut &bytes[..])?;
+        let mut definitions = metadata.databases.iter().flat_map(|(_, it)| &it.info.indexes);
+        if definitions.any(IndexDefinition::lacks_stemmer) {
+            return Err(StateError::NoStemmers);
         }
+        Ok(metadata)
     }
 
     fn raise(&mut self, level: u32, time: Timestamp) {
@@ -373,6 +376,9 @@ impl StateMachine for Metadata {
         position: Position,
         command: Command,
     ) -> Result<Response, StateError> {
+        if command.new_definitions().iter().any(IndexDefinition::lacks_stemmer) {
+            return Err(StateError::NoStemmers);
+        }
         Metadata::apply(self, position, command)
     }
 

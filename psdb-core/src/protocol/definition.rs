@@ -10,12 +10,12 @@
 //! **See also:** `previous::definitions` for the translation, and `client::admin::redefine` for the
 //! steps that set a constraint.
 
-use super::previous::definitions::without_marks;
+use super::previous::definitions::{has_unknown_language, without_marks};
 use super::{FeedSettings, IndexDefinition, IndexStatus, MigrationMark};
 use crate::codec::RESERVED_FIELDS;
-use crate::query::Predicate;
 use crate::query::search::{self, SearchKind};
 use crate::query::time_field::TimeUnit;
+use crate::query::{Bindings, Predicate};
 use crate::types::{Error, FieldPath, Limits, Result, validate_defined_path, validate_rule_name};
 
 /// One definition of a database. Its lambdas come from [`Predicate::checked`].
@@ -189,9 +189,19 @@ impl IndexDefinition {
 
     /// Whether only nodes of level 5 know it, because of its kind or of a lambda in it.
     pub(crate) fn needs_search(&self) -> bool {
+        self.search_kind().is_some() || self.lambdas().any(search::is_used_by)
+    }
+
+    /// Whether it needs the feature `stemmers`, and this build lacks that.
+    pub(crate) fn lacks_stemmer(&self) -> bool {
+        !cfg!(feature = "stemmers")
+            && (has_unknown_language(&self.fields)
+                || self.lambdas().any(|it| search::lacks_stemmer(it, &Bindings::default())))
+    }
+
+    fn lambdas(&self) -> impl Iterator<Item = &str> {
         let of_fields = self.key_fields().iter().filter_map(|field| FieldPath::lambda_in(field));
-        let mut lambdas = of_fields.chain(self.condition()).chain(self.rule().map(|rule| rule.1));
-        self.search_kind().is_some() || lambdas.any(search::is_used_by)
+        of_fields.chain(self.condition()).chain(self.rule().map(|rule| rule.1))
     }
 
     /// Whether users see it as an index, and queries may use it.

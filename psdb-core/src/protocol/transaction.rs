@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Commit, Envelope, FeedOrder, ShardEnvelope, ShardRequest, ShardResponse};
 use crate::codec::{digest, frame};
-use crate::query::{Bindings, Purpose};
+use crate::query::{Bindings, Purpose, search};
 use crate::types::{DatabaseId, DocumentId, Error, LogIndex, RequestId, ShardId};
 
 /// A filter with more bytes counts as a read of the whole database.
@@ -86,7 +86,14 @@ impl Reads {
         };
         let bindings = bindings.only(Purpose::Filter);
         let filters = vec![ReadFilter { text: text.to_owned(), bindings, strict }];
-        Reads { database, filters, ..Reads::default() }
+        let reads = Reads { database, filters, ..Reads::default() };
+        // A replica stops at such a filter, so this build must not put one into its own log.
+        if reads.lacks_stemmer() { Reads::whole(database) } else { reads }
+    }
+
+    /// Whether a filter needs the feature `stemmers`, and this build lacks that.
+    pub(crate) fn lacks_stemmer(&self) -> bool {
+        self.filters.iter().any(|filter| search::lacks_stemmer(&filter.text, &filter.bindings))
     }
 
     /// The documents that the answer to a request depends on; `None` if it is no read of documents.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Expiring, TransactionStep};
 use crate::protocol::{
-    Commit, Commits, Committed, FeedOrder, IndexDefinition, MigrationBatch, TransactionLock,
+    Commit, Commits, Committed, FeedOrder, IndexDefinition, MigrationBatch, Reads, TransactionLock,
     TransitStep, WriteOp, Written,
 };
 use crate::types::{DatabaseId, DocumentId, Error, IndexName, Timestamp};
@@ -106,6 +106,22 @@ pub enum Command {
 }
 
 impl Command {
+    /// Whether it needs the feature `stemmers`, and this build lacks that.
+    pub(super) fn lacks_stemmer(&self) -> bool {
+        let definitions = match self {
+            Command::Open { indexes: definitions, .. }
+            | Command::SetIndexes { definitions, .. } => definitions,
+            Command::Transit(step) if let TransitStep::Expect { definitions, .. } = &**step => {
+                definitions
+            }
+            Command::Transaction(step) if let TransactionStep::Prepare { part, .. } = &**step => {
+                return part.seen.reads.iter().any(Reads::lacks_stemmer);
+            }
+            _ => return false,
+        };
+        definitions.iter().any(IndexDefinition::lacks_stemmer)
+    }
+
     /// Whether the command makes the shard grow, because it writes documents or index entries. Such
     /// commands are refused when the disk is nearly full. Opening a database takes almost no space,
     /// and the masters repeat it until it succeeds.

@@ -507,6 +507,10 @@ impl StateMachine for Shard {
         position: Position,
         command: Command,
     ) -> Result<Response, StateError> {
+        if command.lacks_stemmer() {
+            return Err(StateError::NoStemmers);
+        }
+
         // A fence ends also if a prepared transaction puts the definitions off.
         if let Command::SetIndexes { database, version, .. } = command {
             self.end_transit(trees, database, version)?;

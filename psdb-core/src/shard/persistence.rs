@@ -92,7 +92,11 @@ pub(super) fn read_database(
 ) -> Result<(DatabaseId, Database), StateError> {
     let id = key.try_into().map(u64::from_be_bytes).map(DatabaseId);
     let id = id.map_err(|_| damaged(format!("a database's id of {} bytes", key.len())))?;
-    let stored = frame::decode(value).map_err(|error| damaged(error.to_string()))?;
+    let stored: StoredDatabase =
+        frame::decode(value).map_err(|error| damaged(error.to_string()))?;
+    if stored.indexes.iter().any(|index| index.definition.lacks_stemmer()) {
+        return Err(StateError::NoStemmers);
+    }
     Ok((id, Database::from_stored(id, stored).map_err(damaged)?))
 }
 

@@ -134,6 +134,12 @@ fn search_kind(mark: &str) -> Option<SearchKind> {
     vectors.or_else(|| text().map(SearchKind::Text))
 }
 
+/// Whether these are the fields of a text index in a language that this build does not have.
+pub(crate) fn has_unknown_language(fields: &[String]) -> bool {
+    let mut texts = fields.iter().filter_map(|mark| mark.strip_prefix(TEXT)?.split_once(' '));
+    texts.any(|(_, language)| Language::named(language).is_err())
+}
+
 fn feed_settings(text: &str) -> Option<FeedSettings> {
     let mut numbers = text.split(' ');
     let mut next = || numbers.next()?.parse().ok();

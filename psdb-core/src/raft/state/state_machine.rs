@@ -55,6 +55,9 @@ pub enum StateError {
         /// What was read.
         what: &'static str,
     },
+    /// The data is not damaged, but this build lacks the feature `stemmers`, which it needs.
+    #[error("it needs the feature `stemmers` of psdb-core, which this build lacks")]
+    NoStemmers,
     /// Reading or writing a snapshot failed.
     #[error("cannot {action} a snapshot: {source}")]
     Snapshot {
@@ -74,9 +77,10 @@ impl StateError {
     pub(crate) fn to_public(&self) -> Error {
         match self {
             StateError::Storage(error) => Error::from(error.clone()),
-            StateError::Decode { .. } | StateError::Newer { .. } | StateError::Snapshot { .. } => {
-                Error::Storage { reason: self.to_string() }
-            }
+            StateError::Decode { .. }
+            | StateError::Newer { .. }
+            | StateError::NoStemmers
+            | StateError::Snapshot { .. } => Error::Storage { reason: self.to_string() },
         }
     }
 }

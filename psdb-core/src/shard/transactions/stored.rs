@@ -17,7 +17,7 @@ use super::Transactions;
 use super::intent::{Intent, StoredIntent};
 use crate::codec::digest::Hasher;
 use crate::codec::{EncodedDocument, frame};
-use crate::protocol::TransactionId;
+use crate::protocol::{Reads, TransactionId};
 use crate::raft::StateError;
 use crate::shard::database::Effect;
 use crate::shard::persistence::{damaged, documents_tree};
@@ -118,6 +118,9 @@ impl Transactions {
 
 /// An intent with the documents that it replaces. They are locked, so they are as they were.
 fn with_documents(trees: &Snapshot, stored: StoredIntent) -> Result<Intent, StateError> {
+    if stored.reads.iter().any(Reads::lacks_stemmer) {
+        return Err(StateError::NoStemmers);
+    }
     let document = |bytes: Option<Bytes>| {
         let document = bytes.map(EncodedDocument::from_stored).transpose();
         document.map_err(|error| damaged(error.to_string()))

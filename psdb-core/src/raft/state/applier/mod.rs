@@ -564,7 +564,7 @@ fn public_error(place: &ReplicaPlace, error: &StateError) -> Error {
             offset: 0,
             reason: error.to_string(),
         },
-        StateError::Newer { .. } => Error::NewerFormat {
+        StateError::Newer { .. } | StateError::NoStemmers => Error::NewerFormat {
             path: place.dir.parent().unwrap_or(&place.dir).display().to_string(),
             reason: error.to_string(),
         },

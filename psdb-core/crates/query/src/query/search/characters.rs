@@ -116,12 +116,12 @@ fn is_ignored(c: char) -> bool {
 #[inline]
 pub(super) fn fold(word: &str, language: Language, out: &mut String) {
     out.clear();
-    let is_turkish = language == Language::TURKISH && word.contains('I');
+    let is_turkish = language.is_turkish() && word.contains('I');
     if word.is_ascii() && !is_turkish {
         out.push_str(word);
         out.make_ascii_lowercase();
     } else if is_turkish || map_each(word, |known| known.folded, out).is_none() {
-        fold_any(word, language == Language::TURKISH, out);
+        fold_any(word, language.is_turkish(), out);
     }
 }
 
@@ -202,9 +202,9 @@ mod tests {
             word in "[a-zA-Z0-9À-ɏ]{0,4}|[I\u{300}-\u{6ff}]{1,4}|[\u{900}-\u{1200}]{1,3}|[ぁ-ヾ가-힣ḁ-῾]{1,3}|[\\pL\\pN\\pM]{1,3}",
         ) {
             let (mut short, mut long) = (String::new(), String::new());
-            for language in [Language::NONE, Language::TURKISH] {
+            for language in [Language::NONE, Language::named("turkish").unwrap()] {
                 fold(&word, language, &mut short);
-                fold_any(&word, language == Language::TURKISH, &mut long);
+                fold_any(&word, language.is_turkish(), &mut long);
                 prop_assert_eq!(&short, &long);
             }
             without_accents(&word, &mut short);

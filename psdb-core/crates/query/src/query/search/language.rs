@@ -13,7 +13,14 @@ use crate::types::{Error, Result};
 /// The name that stands for no stemming.
 const NONE: &str = "none";
 
+/// Ends the error for an unknown language, in a build that has only English.
+pub(in crate::query) const NEEDS_STEMMERS: &str =
+    "other languages than English need the feature `stemmers` of psdb-core";
+
 /// Other crates of a program may add algorithms to the library, so this list says which are ours.
+#[cfg(not(feature = "stemmers"))]
+const STEMMED: [Algorithm; 1] = [Algorithm::English];
+#[cfg(feature = "stemmers")]
 const STEMMED: [Algorithm; 33] = [
     Algorithm::Arabic,
     Algorithm::Armenian,
@@ -58,7 +65,6 @@ impl Language {
     /// No stemming: `run` and `running` are different words. It suits any script.
     pub const NONE: Language = Language(None);
     pub(super) const ENGLISH: Language = Language(Some(Algorithm::English));
-    pub(super) const TURKISH: Language = Language(Some(Algorithm::Turkish));
 
     /// Returns the language with this English name or ISO 639 code, in any letter case, or
     /// [`Language::NONE`] for `none`.
@@ -77,6 +83,9 @@ impl Language {
         }
         let known = Algorithm::from_name(name).ok().filter(|it| STEMMED.contains(it));
         known.map(|algorithm| Language(Some(algorithm))).ok_or_else(|| {
+            if !cfg!(feature = "stemmers") {
+                return format!("there is no stemmer for '{name:.32}'; {NEEDS_STEMMERS}");
+            }
             let names = STEMMED.map(Algorithm::name).join(", ");
             format!(
                 "there is no stemmer for '{name:.32}'; write '{NONE}', which suits any language \
@@ -93,6 +102,11 @@ impl Language {
     /// Returns its name, such as `english`.
     pub fn name(self) -> &'static str {
         self.0.map_or(NONE, Algorithm::name)
+    }
+
+    /// Whether its lower case of `I` is `ı`.
+    pub(super) fn is_turkish(self) -> bool {
+        self.name() == "turkish"
     }
 
     /// Calls `take` with the stem of a word in lower case.

@@ -45,7 +45,8 @@ pub use metric::Metric;
 use super::syntax::bind::{Room, bind};
 use super::syntax::parser;
 use super::syntax::slots::Slots;
-use crate::types::Value;
+use super::{Bindings, BoundPrograms, Programs, Purpose};
+use crate::types::{Error, Value};
 
 /// The name of the module in lambdas.
 pub(super) const MODULE: &str = "search";
@@ -72,6 +73,20 @@ pub fn is_used_by(lambda: &str) -> bool {
     let module = |name: &str| (name == MODULE).then_some(&Value::Null);
     bind(&parameter, body, (&module, &Slots::default()), Room::Values)
         .is_ok_and(|(_, used)| !used.is_empty())
+}
+
+/// Whether a filter, or a lambda without parameters, names a language that only builds with the
+/// feature `stemmers` may have.
+#[doc(hidden)]
+pub fn lacks_stemmer(lambda: &str, bindings: &Bindings) -> bool {
+    if cfg!(feature = "stemmers") || !lambda.contains(MODULE) {
+        return false;
+    }
+    let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
+    matches!(
+        programs.compile(Purpose::Filter, lambda),
+        Err(Error::InvalidQuery { message, .. }) if message.ends_with(language::NEEDS_STEMMERS)
+    )
 }
 
 /// False if a lambda certainly computes no score, and so needs no statistics.
