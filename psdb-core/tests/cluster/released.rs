@@ -17,6 +17,7 @@
 //! Its `resharded/` has a database after a resharding, and was killed during that of another.
 //! Its `migrated/` has a database that has moved to another cluster, and one that is leaving.
 //! Its `search/` has a text index with version 1 of the analysis, and both kinds of vector indexes.
+//! Its `stemmed/` has directories and a backup that need the feature `stemmers`.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -37,6 +38,7 @@ mod archive;
 mod backup;
 mod expected;
 mod nodes;
+mod stemmers;
 
 use std::collections::BTreeSet;
 use std::path::Path;
