@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{self, corrupt, newer};
 use crate::env::{Disk, File};
 use crate::protocol::{DatabaseTotals, IndexDefinition, SavedUsers, TokenMark};
-use crate::raft::StateError;
+use crate::query::search::NO_STEMMERS;
 use crate::types::{DocumentId, Result, ShardId, Timestamp};
 
 /// The most blocks in one item.
@@ -186,7 +186,7 @@ impl SavedBackup {
         }
 
         if databases.iter().flat_map(|it| &it.indexes).any(IndexDefinition::lacks_stemmer) {
-            return Err(newer(path, &StateError::NoStemmers.to_string()));
+            return Err(newer(path, NO_STEMMERS));
         }
 
         let is_partial = users.as_ref().is_some_and(|saved| saved.users.is_empty());

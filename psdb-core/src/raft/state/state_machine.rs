@@ -56,7 +56,7 @@ pub enum StateError {
         what: &'static str,
     },
     /// The data is not damaged, but this build lacks the feature `stemmers`, which it needs.
-    #[error("it needs the feature `stemmers` of psdb-core, which this build lacks")]
+    #[error("{}", crate::query::search::NO_STEMMERS)]
     NoStemmers,
     /// Reading or writing a snapshot failed.
     #[error("cannot {action} a snapshot: {source}")]

@@ -13,10 +13,6 @@ use crate::types::{Error, Result};
 /// The name that stands for no stemming.
 const NONE: &str = "none";
 
-/// Ends the error for an unknown language, in a build that has only English.
-pub(in crate::query) const NEEDS_STEMMERS: &str =
-    "other languages than English need the feature `stemmers` of psdb-core";
-
 /// Other crates of a program may add algorithms to the library, so this list says which are ours.
 #[cfg(not(feature = "stemmers"))]
 const STEMMED: [Algorithm; 1] = [Algorithm::English];
@@ -84,7 +80,10 @@ impl Language {
         let known = Algorithm::from_name(name).ok().filter(|it| STEMMED.contains(it));
         known.map(|algorithm| Language(Some(algorithm))).ok_or_else(|| {
             if !cfg!(feature = "stemmers") {
-                return format!("there is no stemmer for '{name:.32}'; {NEEDS_STEMMERS}");
+                return format!(
+                    "there is no stemmer for '{name:.32}'; this build has only 'english' and \
+                     '{NONE}', since it lacks the feature `stemmers` of psdb-core"
+                );
             }
             let names = STEMMED.map(Algorithm::name).join(", ");
             format!(

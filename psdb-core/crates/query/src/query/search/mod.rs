@@ -46,7 +46,7 @@ use super::syntax::bind::{Room, bind};
 use super::syntax::parser;
 use super::syntax::slots::Slots;
 use super::{Bindings, BoundPrograms, Programs, Purpose};
-use crate::types::{Error, Value};
+use crate::types::Value;
 
 /// The name of the module in lambdas.
 pub(super) const MODULE: &str = "search";
@@ -75,18 +75,20 @@ pub fn is_used_by(lambda: &str) -> bool {
         .is_ok_and(|(_, used)| !used.is_empty())
 }
 
-/// Whether a filter, or a lambda without parameters, names a language that only builds with the
-/// feature `stemmers` may have.
+/// Why a build without the feature `stemmers` refuses some data.
+#[doc(hidden)]
+pub const NO_STEMMERS: &str =
+    "it needs the feature `stemmers` of psdb-core, which this build lacks";
+
+/// Whether this build lacks the feature `stemmers`, and cannot compile a filter that searches. A
+/// build with the feature may be able to. Any lambda without parameters counts as a filter.
 #[doc(hidden)]
 pub fn lacks_stemmer(lambda: &str, bindings: &Bindings) -> bool {
-    if cfg!(feature = "stemmers") || !lambda.contains(MODULE) {
+    if cfg!(feature = "stemmers") || !bindings.filter_searches(lambda) {
         return false;
     }
     let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
-    matches!(
-        programs.compile(Purpose::Filter, lambda),
-        Err(Error::InvalidQuery { message, .. }) if message.ends_with(language::NEEDS_STEMMERS)
-    )
+    programs.compile(Purpose::Filter, lambda).is_err()
 }
 
 /// False if a lambda certainly computes no score, and so needs no statistics.
