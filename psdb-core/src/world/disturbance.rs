@@ -126,16 +126,10 @@ impl Disturbance {
             Kind::Clock(None) => Vec::new(),
         };
         // It is ended at the first look after its time.
-        self.note_affected(&nodes, ends + self.options.longest / 4);
-        self.active.push(Active { class, cluster: Some(cluster), ends, kind });
-    }
-
-    fn note_affected(&self, nodes: &[String], until: Instant) {
-        let mut affected = self.world.0.affected.lock();
         for node in nodes {
-            let last = affected.entry(node.clone()).or_insert(until);
-            *last = until.max(*last);
+            self.world.note_affected(node, ends + self.options.longest / 4);
         }
+        self.active.push(Active { class, cluster: Some(cluster), ends, kind });
     }
 
     /// Causes a fault of a cluster.

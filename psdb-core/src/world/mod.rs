@@ -221,6 +221,14 @@ impl World {
         self.0.fired.lock().clone()
     }
 
+    /// Records that a fault may affect `node` until this time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn note_affected(&self, node: String, until: Instant) {
+        let mut affected = self.0.affected.lock();
+        let last = affected.entry(node).or_insert(until);
+        *last = until.max(*last);
+    }
+
     /// The nodes that a fault may have affected at `since` or later.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn affected_since(&self, since: Instant) -> Vec<String> {

@@ -40,6 +40,8 @@ pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
                 flips += u64::from(if is_in_logs {
                     flip_log(&setting.world, &disk, node)
                 } else {
+                    // A read may meet the page at any later time.
+                    setting.world.note_affected(node.clone(), setting.end);
                     flip(&disk, &files[draw(files.len())], None, draw).is_ok()
                 });
             }

@@ -51,10 +51,11 @@ async fn change(setting: Setting) {
 }
 
 /// Restarts a node as an operator would: it hands its leads over first.
-async fn stop_and_start(Setting { cluster, .. }: &Setting, node: &str) {
+async fn stop_and_start(Setting { world, cluster, .. }: &Setting, node: &str) {
     if cluster.nodes().await.iter().any(|state| state.name == node && state.running) {
         drop(cluster.retire(node).await);
         drop(cluster.crash(node).await);
+        world.note_affected(node.to_owned(), world.env().instant());
         drop(cluster.restart(node).await);
     }
 }
