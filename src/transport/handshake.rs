@@ -17,7 +17,7 @@ use crate::wire::node_entry;
 
 /// The number of the internal protocol. It grows with every change that an older release would not
 /// understand, also in the frames of `psdb-core`.
-pub const PROTOCOL: u32 = 1;
+pub const PROTOCOL: u32 = 2;
 
 /// The release, as it is sent in a handshake.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -52,7 +52,7 @@ use crate::raft::engine::Batch;
 use crate::types::Feature;
 
 /// The newest level that this build understands.
-pub(crate) const NEWEST: u32 = 5;
+pub(crate) const NEWEST: u32 = 6;
 /// The lowest level at which a group takes writes.
 pub(crate) const BASE: u32 = Feature::Base.level();
 

@@ -24,8 +24,6 @@ pub enum Feature {
     Commits,
     /// Lambdas compute with times, and have `now`, `math` and more of `re`.
     Functions,
-    /// All that release 0.1.2 has. No running node may be older.
-    Base,
     /// A lower retention drops the oldest records of a feed, and not only whole segments.
     FeedCuts,
     /// The masters keep the content of a write with its idempotency key.
@@ -70,6 +68,10 @@ pub enum Feature {
     Windows,
     /// Lambdas have the module `search`, and there are text indexes and vector indexes.
     Search,
+    /// An expiry refuses writes whose time it cannot read unambiguously.
+    CheckedExpiry,
+    /// All that every running node has.
+    Base,
 }
 
 impl Feature {
@@ -77,11 +79,7 @@ impl Feature {
     pub const fn level(self) -> u32 {
         match self {
             Feature::SortedRuns => 3,
-            Feature::Scopes
-            | Feature::UserTokens
-            | Feature::Commits
-            | Feature::Functions
-            | Feature::Base => 4,
+            Feature::Scopes | Feature::UserTokens | Feature::Commits | Feature::Functions => 4,
             Feature::FeedCuts
             | Feature::KeyContents
             | Feature::DeletionById
@@ -104,6 +102,7 @@ impl Feature {
             | Feature::Months
             | Feature::Windows
             | Feature::Search => 5,
+            Feature::CheckedExpiry | Feature::Base => 6,
         }
     }
 
@@ -136,8 +135,7 @@ impl Error {
     #[doc(hidden)]
     pub fn too_old(what: &str, node: &str) -> Error {
         let reason = format!(
-            "{node} is of an older release than 0.1.2, or its upgrade to 0.1.2 is not finished; \
-             upgrade all nodes to 0.1.2 first, or stop all and start them with this release"
+            "{node} has an earlier release; stop all nodes, and start all with this release"
         );
         Error::NotReady { what: what.into(), reason }
     }
