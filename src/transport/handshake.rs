@@ -55,10 +55,9 @@ pub fn check_protocol(other: &str, protocol: u32, version: &str) -> Result<(), S
     if protocol == PROTOCOL {
         return Ok(());
     }
-    let older = if protocol < PROTOCOL { other } else { "this side" };
     Err(format!(
-        "{other} runs psdb {version}, which speaks protocol {protocol}; this side runs psdb \
-         {VERSION}, which speaks protocol {PROTOCOL}: upgrade {older}"
+        "{other} runs psdb {version}, which cannot work with psdb {VERSION}; stop all nodes and \
+         start all with the newer release, and build Rust and Python programs with it"
     ))
 }
 
@@ -103,11 +102,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_releases_say_who_has_to_be_upgraded() {
+    fn another_protocol_is_refused_with_the_steps_of_an_upgrade() {
         assert_eq!(check_protocol("node 'w1'", PROTOCOL, "9.9.9"), Ok(()));
-        let newer = check_protocol("node 'w1'", PROTOCOL + 1, "9.9.9").expect_err("they differ");
-        assert!(newer.contains("psdb 9.9.9") && newer.ends_with("upgrade this side"), "{newer}");
-        let older = check_protocol("node 'w1'", PROTOCOL - 1, "0.0.1").expect_err("they differ");
-        assert!(older.ends_with("upgrade node 'w1'"), "{older}");
+        for (protocol, release) in [(PROTOCOL + 1, "9.9.9"), (PROTOCOL - 1, "0.1.3")] {
+            let refusal = check_protocol("node 'w1'", protocol, release).expect_err("they differ");
+            assert!(refusal.starts_with(&format!("node 'w1' runs psdb {release}")), "{refusal}");
+            assert!(refusal.contains(VERSION) && refusal.contains("stop all nodes"), "{refusal}");
+        }
     }
 }

@@ -388,7 +388,7 @@ fn opening_waits_for_a_long_recovery_and_refuses_another_protocol() {
     }
     greet(&mut stream, psdb::transport::PROTOCOL + 1, true);
     let error = opening.join().unwrap().unwrap_err().to_string();
-    assert!(error.contains("runs psdb 9.9") && error.ends_with("upgrade this side"), "{error}");
+    assert!(error.contains("runs psdb 9.9") && error.contains("the newer release"), "{error}");
 }
 
 /// After a fork, the child keeps the sockets of a killed owner open.

@@ -683,8 +683,8 @@ async fn other_versions_clusters_and_raft_messages_are_refused() {
     let status = refused(clients.handshake(hello(77)).await);
     assert_eq!(status.code(), Code::FailedPrecondition);
     let message = status.message();
-    assert!(message.contains("psdb 9.9.9, which speaks protocol 77"), "{message}");
-    assert!(message.contains("upgrade this side"), "{message}");
+    assert!(message.contains("psdb 9.9.9, which cannot work with"), "{message}");
+    assert!(message.contains("stop all nodes"), "{message}");
 
     // Only nodes may send messages of Raft.
     let raft = internal::Message {
