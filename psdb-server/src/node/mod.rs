@@ -280,7 +280,7 @@ async fn start_role(
             // A new cluster has no release to go back to. A follower notes its cluster late, so
             // only its log shows that it is not new.
             if *hold_upgrade && (*join || !home.known_groups().is_empty()) {
-                home.hold_upgrade();
+                home.hold_upgrade().await?;
             }
             let mut masters = peers.clone();
             masters.entry(entry.name.clone()).or_insert(entry.peer);

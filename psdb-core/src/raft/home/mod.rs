@@ -32,6 +32,7 @@
 //!
 //! **See also:** `master` and `worker`, which decide what groups a node has.
 
+mod hold;
 mod key_rotation;
 pub(super) mod log_damage;
 mod log_scrub;
@@ -245,12 +246,6 @@ impl LogHome {
     /// number of its node comes with that number.
     pub fn known_groups(&self) -> BTreeMap<GroupId, Option<NodeId>> {
         self.replicas.lock().iter().map(|(group, known)| (*group, known.number)).gather()
-    }
-
-    /// Keeps the groups of this node at their levels, so that the earlier release can still open
-    /// them. Call it before a master starts.
-    pub fn hold_upgrade(&self) {
-        self.permitted.hold(true);
     }
 
     pub(super) fn pacer(&self) -> Pacer {

@@ -33,6 +33,7 @@
 //!   database by its id; a receipt can belong to a database; a lower retention drops single records
 //!   of a feed; the log has the jumps of the clock; requests have envelopes; pages are compressed,
 //!   and arrays of floats packed.
+//! - Level 6: an expiry refuses writes whose time it cannot read.
 //!
 //! Invariant: the level of a group never falls.
 //!
