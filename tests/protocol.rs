@@ -4,8 +4,6 @@
 //! `released/COMMIT.txt` has the protocol of that commit, a line each. For a new release, let its
 //! sources write a file: `PSDB_RECORD=FILE cargo test -p psdb --test protocol`. A file is not made
 //! again afterwards.
-//!
-//! **See also:** the test `upgrade` of `psdb-server`, where old and new nodes talk to each other.
 
 use std::collections::BTreeSet;
 

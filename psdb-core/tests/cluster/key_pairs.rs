@@ -3,15 +3,8 @@
 
 mod operations;
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use psdb_core::client::NamedRequest;
-use psdb_core::codec::frame;
-use psdb_core::protocol::ShardResponse;
-use psdb_core::protocol::{MasterRequest, MasterResponse, Ownable as _, Reply, ShardRequest};
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
-use psdb_core::{Address, Client, ClientOptions, Cluster, Error, Result};
+use psdb_core::{Client, Cluster, Error, Result};
 
 use operations::{Call, DOCUMENTS, LONG_CHANGES, REQUESTS, Scope, TRANSACTIONS, open, state};
 
@@ -63,12 +56,12 @@ struct Trial {
 }
 
 impl Trial {
-    /// Makes the first call through the client that `caller` returns.
-    async fn begin(first: Call, between: Between, caller: fn(&Cluster) -> Client) -> Trial {
+    /// Makes the first call.
+    async fn begin(first: Call, between: Between) -> Trial {
         let builder = Cluster::builder().masters(1).workers(1).replicas(1).shards(2).seed(51);
         let cluster = builder.start().await.expect("starts");
         let prepared = first.prepare(&cluster.client()).await;
-        let result = first.run(&keyed(&caller(&cluster), false), prepared).await;
+        let result = first.run(&keyed(&cluster.client(), false), prepared).await;
         let result = result.unwrap_or_else(|error| panic!("{first:?}: {error}"));
 
         // Another client does this, so the first one still has the route to the old database.
@@ -145,7 +138,7 @@ async fn check_pairs(firsts: &[&'static str]) {
                 continue;
             }
             // Calls that change nothing share a cluster. A new write uses the key in its scope.
-            let shared = Trial::begin(first, between, Cluster::client).await;
+            let shared = Trial::begin(first, between).await;
             for second in seconds.iter().copied() {
                 count += 1;
                 if expected(first, between, second) != Expected::NewWrite {
@@ -154,7 +147,7 @@ async fn check_pairs(firsts: &[&'static str]) {
                         wrong.extend(shared.check(second, count % 2 == 1).await);
                     }
                 } else if second.target == TARGET || second.scope() == first.scope() {
-                    let own = Trial::begin(first, between, Cluster::client).await;
+                    let own = Trial::begin(first, between).await;
                     wrong.extend(own.check(second, count % 2 == 0).await);
                 }
             }
@@ -181,75 +174,4 @@ async fn after_a_request_to_the_masters() {
 #[tokio::test(start_paused = true)]
 async fn after_a_change_with_several_requests() {
     check_pairs(&LONG_CHANGES).await;
-}
-
-/// A network on which keys are used as at level 4: each group reports that level, and the masters
-/// do not learn that a request has a key, so they keep no content.
-#[derive(Debug)]
-struct LevelFour(Arc<dyn Transport>);
-
-impl Transport for LevelFour {
-    fn call(
-        &self,
-        to: &Address,
-        mut message: Message,
-    ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        let level = if message.service == Service::Master {
-            let request = frame::decode::<MasterRequest>(&message.body).expect("a request");
-            let request = request.split_owner().1;
-            message.body = frame::encode(&request);
-            (request == MasterRequest::GetLevel)
-                .then(|| frame::encode(&Reply::Done(MasterResponse::Level(4))))
-        } else {
-            matches!(frame::decode(&message.body), Ok(ShardRequest::Level))
-                .then(|| frame::encode(&Reply::Done(ShardResponse::Level(4))))
-        };
-        match level {
-            Some(level) => Box::pin(async move { Ok(level) }),
-            None => self.0.call(to, message),
-        }
-    }
-}
-
-pub(crate) fn at_level_four(cluster: &Cluster) -> Client {
-    let transport = Arc::new(LevelFour(cluster.transport("earlier")));
-    let masters = vec![Address::from("master-1")];
-    Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_write_from_before_the_upgrade_is_applied_once() {
-    for first in all_calls(TARGET).into_iter().filter(|it| it.operation != "transaction") {
-        let trial = Trial::begin(first, Between::Nothing, at_level_four).await;
-        for is_marked in [false, true] {
-            assert_eq!(trial.check(first, is_marked).await, None);
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_receipt_from_before_the_upgrade_swallows_no_insertion_into_a_later_database() {
-    let inserts = ["insert_unique", "insert_many_unique", "upsert_by", "insert_all_or_none"];
-    for first in calls(&inserts, TARGET) {
-        let trial = Trial::begin(first, Between::Recreation, at_level_four).await;
-        assert_eq!(trial.check(first, false).await, None);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn without_contents_the_masters_still_change_nothing_for_a_used_key() {
-    for first in calls(&REQUESTS, TARGET) {
-        let trial = Trial::begin(first, Between::Nothing, at_level_four).await;
-        let client = at_level_four(&trial.cluster);
-        for second in [calls(&REQUESTS, TARGET), calls(&REQUESTS, "two")].concat() {
-            let (result, has_changed) = trial.call(second, &client, false).await;
-            let pair = format!("{first:?}, then {second:?}: {result:?}");
-            assert!(!has_changed, "{pair}");
-            assert!(!matches!(result, Err(Error::Internal { .. })), "{pair}");
-            if first != second && ["create", "delete_database", "clear"].contains(&second.operation)
-            {
-                assert!(matches!(result, Err(Error::InvalidRequest { .. })), "{pair}");
-            }
-        }
-    }
 }

@@ -113,16 +113,16 @@ async fn each_node_has_its_true_release_or_none() {
     .await;
 }
 
-/// A network on which the masters have not finished the upgrade to release 0.1.2.
+/// A network on which the masters have not reached the base level.
 #[derive(Debug)]
-struct LevelThree(Arc<dyn Transport>);
+struct BelowBase(Arc<dyn Transport>);
 
-impl Transport for LevelThree {
+impl Transport for BelowBase {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         if message.service == Service::Master
             && frame::decode(&message.body) == Ok(MasterRequest::GetLevel)
         {
-            return Box::pin(async { Ok(frame::encode(&Reply::Done(MasterResponse::Level(3)))) });
+            return Box::pin(async { Ok(frame::encode(&Reply::Done(MasterResponse::Level(5)))) });
         }
         self.0.call(to, message)
     }
@@ -133,12 +133,12 @@ fn client_through(cluster: &Cluster, transport: Arc<dyn Transport>) -> Client {
     Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())
 }
 
-/// An old worker would run some lambdas with other results. An operator still sees the cluster.
+/// The rules of an earlier level would let some writes through. An operator still sees the cluster.
 #[tokio::test(start_paused = true)]
-async fn no_document_is_read_or_written_before_the_upgrade_to_0_1_2_is_finished() {
+async fn no_document_is_read_or_written_before_the_masters_have_the_base_level() {
     let cluster = three_and_three(1_027).start().await.expect("starts");
     cluster.client().create_database("events").await.expect("creates");
-    let client = client_through(&cluster, Arc::new(LevelThree(cluster.transport("early"))));
+    let client = client_through(&cluster, Arc::new(BelowBase(cluster.transport("early"))));
 
     let events = client.database("events");
     for result in [
@@ -147,7 +147,7 @@ async fn no_document_is_read_or_written_before_the_upgrade_to_0_1_2_is_finished(
         events.insert_json("{}").await.map(drop),
     ] {
         let Err(Error::NotReady { reason, .. }) = result else { panic!("{result:?}") };
-        assert!(reason.contains("upgrade all nodes to 0.1.2 first"), "{reason}");
+        assert!(reason.contains("stop all nodes"), "{reason}");
     }
     assert_eq!(releases(&client).await, [RELEASE; 6]);
 }

@@ -13,7 +13,6 @@ use psdb_core::{Cluster, Database, Document, Error, Limits, Result, Value, lambd
 use serde_json::json;
 
 use crate::feed::events;
-use crate::key_pairs::at_level_four;
 use crate::{restart_everything, three_and_three};
 
 const BM25: &str = "lambda d: search.bm25(d['text'], 'red foxes', 'english')";
@@ -352,22 +351,6 @@ async fn definitions_are_checked_and_plans_name_what_is_missing() -> Result<()> 
             "{denied:?}"
         );
     }
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
-async fn indexes_and_scores_wait_for_level_5() -> Result<()> {
-    let cluster = Cluster::builder().seed(6_111).start().await?;
-    cluster.client().create_database("articles").await?;
-    let articles = at_level_four(&cluster).database("articles");
-    for refused in [
-        refusal(articles.create_index("text").text("english").await),
-        refusal(articles.create_index("lambda d: search.words(d['text'])").await),
-        refusal(articles.find_all().sort(BM25).await),
-    ] {
-        assert!(refused.contains("search by words or vectors"), "{refused}");
-    }
-    assert!(articles.list_indexes().await?.is_empty());
     Ok(())
 }
 

@@ -59,6 +59,18 @@ fn count_up(request_id: Option<v1::RequestId>) -> Call {
     ("DocumentService/UpdateDocument", request.encode_to_vec())
 }
 
+/// Counts up in all documents of `films`.
+fn count_all_up(request_id: Option<v1::RequestId>) -> Call {
+    let request = v1::UpdateDocumentsRequest {
+        database: "films".into(),
+        filter: "lambda d: True".into(),
+        patch_lambda: "lambda d: {'n': d['n'] + 1}".into(),
+        request_id,
+        ..Default::default()
+    };
+    ("DocumentService/UpdateDocuments", request.encode_to_vec())
+}
+
 fn create_database(name: &str, request_id: Option<v1::RequestId>) -> Call {
     let request = v1::CreateDatabaseRequest { name: name.into(), request_id, ..Default::default() };
     ("DatabaseService/CreateDatabase", request.encode_to_vec())
@@ -175,11 +187,16 @@ async fn a_claim_that_is_repeated_takes_one_job_and_its_key_serves_no_other_writ
     assert_eq!(jobs.count_all().await.expect("counts").count, 7);
 }
 
-/// Writes are sent to nodes of release 0.1.1, which has neither owners of keys nor memos. They are
-/// repeated after the upgrade.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_that_crosses_the_upgrade_is_applied_once() {
-    let released = match Released::unpack("16d7c18") {
+    // The first release has neither owners of keys nor memos, and the second no contents of keys.
+    for commit in ["16d7c18", "ccd684f", "122f30e"] {
+        retry_after_upgrade_from(commit).await;
+    }
+}
+
+async fn retry_after_upgrade_from(commit: &str) {
+    let released = match Released::unpack(commit) {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED a retry across the upgrade: {reason}"),
     };
@@ -206,6 +223,8 @@ async fn a_retry_that_crosses_the_upgrade_is_applied_once() {
         assert_eq!(send(&nodes[0], &ada, call).await, Code::Ok);
     }
 
+    assert_eq!(send(&nodes[0], &ada, count_all_up(key("all", false))).await, Code::Ok);
+
     cluster.stop_for(BINARY).await;
     cluster.start_all().await;
     let open = cluster.serving(&["m1"], |client| client.create_database("new")).await;
@@ -216,11 +235,14 @@ async fn a_retry_that_crosses_the_upgrade_is_applied_once() {
             assert_eq!(send(node, &ada, call).await, Code::Ok, "{method}");
         }
     }
-    assert_eq!(counted(&open).await, 1);
+    // The first release has kept no answer for a change of many documents.
+    let repeated = send(&nodes[0], &ada, count_all_up(key("all", true))).await;
+    assert_eq!(repeated == Code::Ok, commit != "16d7c18", "{commit}: {repeated:?}");
+    assert_eq!(counted(&open).await, 2);
 
     // A key from before the upgrade does not swallow the new write of another user.
     assert_eq!(send(&nodes[0], &bob, count_up(key("count", false))).await, Code::Ok);
-    assert_eq!(counted(&open).await, 2);
+    assert_eq!(counted(&open).await, 3);
     let create = create_database("cars", key("create", false));
     assert_eq!(send(&nodes[0], &bob, create).await, Code::Ok);
     open.get_database("cars").await.expect("it was created");

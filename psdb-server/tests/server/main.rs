@@ -42,10 +42,8 @@
 //! - `stopping` proves that a node ends in time, whatever its clients do.
 //! - `descriptors` proves that idle clients do not use up the open files that a node needs.
 //! - `unopened` proves that no data is lost when a page file cannot be opened or a log is missing.
-//! - `upgrade` proves that a cluster is upgraded node by node while it serves, and back.
-//! - `upgrade_changes` proves that no computed change is lost or doubled meanwhile.
-//! - `upgrade_features` proves that the features of the previous release work meanwhile.
-//! - `ways_back` proves the recoveries and the held upgrade, with the commands of the manual.
+//! - `upgrade` proves that a cluster of each release is upgraded, and that releases do not mix.
+//! - `ways_back` proves the recoveries, with the commands of the manual.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
 //! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
 //! - `document_limits` proves that connections carry every document that can be stored.
@@ -103,8 +101,6 @@ mod traces;
 mod transactions;
 mod unopened;
 mod upgrade;
-mod upgrade_changes;
-mod upgrade_features;
 mod waiting;
 mod ways_back;
 mod web;

@@ -1,7 +1,7 @@
-//! Proves that a cluster of released nodes gets TLS and users node by node, while clients write.
+//! Proves that a running cluster gets TLS and users node by node, while clients write.
 //!
 //! ```text
-//! nodes     released ─► today's with --tls optional ─► --tls required
+//! nodes     plain ──────► --tls optional ────────────► --tls required
 //! clients   plain ───────────────────────────────────► TLS ─► TLS and a token
 //! users     none ────────────────────────────────────────► one ─► required
 //! ```
@@ -20,9 +20,8 @@ use tokio::task::JoinHandle;
 use super::support::certificates::Certificates;
 use super::support::deadline::eventually;
 use super::support::pace::Pace;
-use super::support::processes::{BINARY, Processes, channel};
-use super::support::released::{PREVIOUS, Released};
-use super::upgrade::{check_documents, insert};
+use super::support::processes::{Processes, channel};
+use super::support::writers::{check_documents, insert};
 
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const ALL: [&str; 6] = ["m1", "m2", "m3", "w1", "w2", "w3"];
@@ -60,7 +59,6 @@ async fn roll(
         let node = cluster.node(name);
         let status = pace.hurry_during(node.stop("-TERM")).await;
         assert_eq!(status.code(), Some(0), "{name}: {}", node.errors());
-        node.replace_program(BINARY);
         node.add_arguments(change(name));
         node.start().await;
         eventually(&format!("{name} is back"), STEP_TIMEOUT, || async {
@@ -76,16 +74,8 @@ async fn roll(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
-    let released = match Released::unpack(PREVIOUS) {
-        Ok(released) => released,
-        Err(reason) => return println!("SKIPPED securing: {reason}"),
-    };
     let certificates = Certificates::make();
-    let mut cluster = Processes::describe(3, 3, 4);
-    for node in cluster.nodes.values_mut() {
-        node.replace_program(&released.server);
-    }
-    cluster.start_all().await;
+    let mut cluster = Processes::start(3, 3, 4).await;
     let create = |client: &Client| client.create_database("kept").index("n");
     let plain = cluster.serving(&["m1", "w1"], create).await;
     let mut acknowledged = BTreeSet::new();

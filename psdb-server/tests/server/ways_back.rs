@@ -1,20 +1,17 @@
-//! Proves each way back with the commands of the manual: from one surviving master or machine, from
-//! a lost password, and from an upgrade that is held. Only the addresses in the commands are
-//! replaced.
+//! Proves each way back with the commands of the manual: from one surviving master or machine, and
+//! from a lost password. Only the addresses in the commands are replaced.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use psdb::Client;
-use psdb::protocol::{AccessChange, ProblemKind};
+use psdb::protocol::AccessChange;
 use serde_json::json;
 
 use super::metrics::fetch;
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes, READY_TIMEOUT, free_ports};
-use super::support::released::{PREVIOUS, Released};
 use super::support::users::{PASSWORD, create_user};
 
 /// The commands of a section of the manual, and the place where they run.
@@ -79,14 +76,13 @@ impl Manual {
     }
 }
 
-/// Waits until the cluster is healthy. Returns how many masters hold the upgrade.
-pub(crate) async fn healthy(client: &Client) -> usize {
+/// Waits until the cluster is healthy.
+pub(crate) async fn healthy(client: &Client) {
     eventually("the cluster is healthy", 2 * READY_TIMEOUT, || async {
         let status = client.status().await.map_err(|error| error.to_string())?;
-        let held = status.warnings.iter().filter(|it| it.kind() == ProblemKind::UpgradeHeld);
-        if status.is_healthy() { Ok(held.count()) } else { Err(format!("{:?}", status.problems)) }
+        if status.is_healthy() { Ok(()) } else { Err(format!("{:?}", status.problems)) }
     })
-    .await
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,146 +250,4 @@ async fn a_password_is_reset_once_through_a_disk() {
         .await;
     }
     manual.done(&login);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_held_upgrade_goes_back_until_it_is_finished() {
-    const HOLD: &str = "--hold-upgrade";
-    let released = match Released::unpack(PREVIOUS) {
-        Ok(released) => released,
-        Err(reason) => return println!("SKIPPED the held upgrade: {reason}"),
-    };
-    let mut cluster = Processes::describe(3, 1, 1);
-    for node in cluster.nodes.values_mut() {
-        node.replace_program(&released.server);
-    }
-    cluster.start_all().await;
-    let client = cluster.serving(&["m1", "m2"], |client| client.create_database("notes")).await;
-    create_user(&client, "ada", "read").await;
-    let mut manual = Manual::section("upgrade.md", "Keep a rollback possible", &cluster);
-    assert!(manual.text.contains(HOLD));
-    manual.exports.push(format!("export PSDB_MASTERS={}", cluster.clients["m1"]));
-    let (status, finish) = (manual.next(), manual.next());
-
-    let mut replace = async |name: &str, program: &str| {
-        let node = cluster.node(name);
-        assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
-        node.replace_program(program);
-        // One master that holds is enough, whether it leads or not.
-        if name == "m2" {
-            node.add_flags(&[HOLD]);
-        }
-        node.start().await;
-        healthy(&client).await;
-    };
-    for name in ["m2", "m1", "m3", "w1"] {
-        replace(name, BINARY).await;
-    }
-    eventually("status shows the hold", READY_TIMEOUT, || async {
-        if healthy(&client).await == 1 { Ok(()) } else { Err("it does not") }
-    })
-    .await;
-    assert!(manual.done(&status).contains("it holds the upgrade open"));
-
-    // New nodes write all kinds of entries, and old ones read them.
-    let more = client.create_database("more").await.expect("creates");
-    more.insert_one(&json!({"_id": "a", "n": 1})).await.expect("inserts");
-    more.create_index("n").await.expect("creates");
-    more.update_one(&"a".into(), &json!({"n": 2})).await.expect("updates");
-    let _held = client.lock("door").acquire().await.expect("is free");
-    create_user(&client, "eve", "read").await;
-
-    for name in ["w1", "m3"] {
-        replace(name, &released.server).await;
-        assert!(!manual.run(&finish).status.success());
-        assert_eq!(more.count("lambda d: d['n'] == 2").await.expect("counts").count, 1);
-        replace(name, BINARY).await;
-    }
-
-    // It has just reported its release, and may have been stopped to go back.
-    cluster.node("w1").stop("-TERM").await;
-    assert!(!manual.run(&finish).status.success());
-    cluster.node("w1").start().await;
-
-    eventually("the upgrade is finished", READY_TIMEOUT, || async {
-        let output = manual.run(&finish);
-        if output.status.success() { Ok(()) } else { Err(output) }
-    })
-    .await;
-    let master = cluster.node("m1");
-    master.stop("-TERM").await;
-    master.replace_program(&released.server);
-    assert!(matches!(master.run().status.code(), Some(74 | 78)));
-}
-
-/// The masters count on a worker's last report of its release, and the worker goes back.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_goes_back_at_the_last_moment_serves_its_shards() {
-    let released = match Released::unpack(PREVIOUS) {
-        Ok(released) => released,
-        Err(reason) => return println!("SKIPPED the late rollback: {reason}"),
-    };
-    let mut cluster = Processes::describe(3, 1, 1);
-    for node in cluster.nodes.values_mut() {
-        node.replace_program(&released.server);
-    }
-    cluster.start_all().await;
-    let client = cluster.serving(&["m1", "m2"], |client| client.create_database("notes")).await;
-    let notes = client.database("notes");
-    let impatient = client.with_timeout(Duration::from_secs(2));
-    let is_refused_for = async |cause: &str| {
-        eventually(cause, READY_TIMEOUT, || async {
-            match impatient.finish_upgrade().await {
-                Err(error) if error.to_string().contains(cause) => Ok(()),
-                answer => Err(answer.expect_err("the upgrade must not finish")),
-            }
-        })
-        .await;
-    };
-
-    for name in ["m1", "m2", "w1"] {
-        restart_with(&mut cluster, name, BINARY).await;
-        healthy(&client).await;
-    }
-    cluster.node("m3").stop("-TERM").await;
-    is_refused_for("the master at").await;
-
-    // A worker that has gone back keeps the masters at their level.
-    restart_with(&mut cluster, "w1", &released.server).await;
-    is_refused_for("worker 'w1' is of an older release").await;
-    cluster.node("m3").replace_program(BINARY);
-    cluster.node("m3").start().await;
-    healthy(&client).await;
-    is_refused_for("worker 'w1' is of an older release").await;
-
-    // One that is down does not, if it has just reported the new release.
-    cluster.node("m3").stop("-TERM").await;
-    restart_with(&mut cluster, "w1", BINARY).await;
-    is_refused_for("the master at").await;
-    cluster.node("w1").stop("-KILL").await;
-    cluster.node("m3").start().await;
-    // The masters are raised, and only the shard is missing.
-    is_refused_for("shard 0").await;
-    cluster.node("w1").replace_program(&released.server);
-    cluster.node("w1").start().await;
-
-    // A new client knows the level of the masters, which says that all nodes are new.
-    let notes = cluster.client(&["m1"]).await.database(notes.name());
-    eventually("it writes", READY_TIMEOUT, || notes.insert_json(r#"{"n": 1}"#)).await;
-    let found = notes.count(psdb::lambda("lambda d: d['n'] == n").bind("n", &1)).await;
-    assert!(found.expect("counts").count >= 1);
-    eventually("status names the worker", READY_TIMEOUT, || async {
-        let problems = client.status().await.map(|status| status.problems).unwrap_or_default();
-        let is_named = problems.iter().any(|problem| problem.kind().as_str() == "old_release");
-        if is_named { Ok(()) } else { Err(problems) }
-    })
-    .await;
-    assert!(matches!(client.finish_upgrade().await, Err(psdb::Error::NotReady { .. })));
-}
-
-pub(crate) async fn restart_with(cluster: &mut Processes, name: &str, program: &str) {
-    let node = cluster.node(name);
-    assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
-    node.replace_program(program);
-    node.start().await;
 }

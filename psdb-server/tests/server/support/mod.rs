@@ -10,3 +10,4 @@ pub(super) mod processes;
 pub(super) mod released;
 pub(crate) mod small_disks;
 pub(super) mod users;
+pub(super) mod writers;

@@ -11,9 +11,6 @@ use std::sync::{Mutex, PoisonError};
 
 use lzma_rust2::XzReader;
 
-/// The last release, whose nodes work together with those of this one.
-pub(crate) const PREVIOUS: &str = "ccd684f";
-
 /// The programs of a release.
 pub(crate) struct Released {
     pub(crate) server: String,
