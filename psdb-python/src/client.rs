@@ -51,6 +51,11 @@ impl Client {
         Client { reading: Reading::Stale(max_age.0), ..self.clone() }
     }
 
+    /// This client for the reads that prepare a write: without its key, and never stale.
+    fn for_preview(&self) -> Client {
+        Client { reading: Reading::Latest, ..self.unkeyed() }
+    }
+
     fn at_one_moment(&self) -> Client {
         Client { reading: Reading::AtOneMoment, ..self.clone() }
     }

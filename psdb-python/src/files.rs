@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use psdb::cluster::PruneBackups;
 use psdb::files::{
-    ColumnType, Export, ExportOptions, Form, Header, Import, ImportEvent, ImportOptions,
-    ImportSummary, Mark, OnConflict,
+    ColumnType, Export, ExportOptions, FailedDocument, Form, Header, Import, ImportEvent,
+    ImportOptions, ImportRoom, ImportSummary, Mark, OnConflict,
 };
-use psdb::{Cluster, Result, backup_disk};
+use psdb::{Cluster, Error, Result, backup_disk};
 use pyo3::prelude::*;
 use serde_json::json;
 
@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::failure::{Failure, OrRaise as _, refused};
 use crate::input::Seconds;
 use crate::keys::Key;
+use crate::parquet_copies::ParquetCopies;
 use crate::process::Process;
 use crate::reply::{Reply, data};
 use crate::specs::Steps;
@@ -70,13 +71,18 @@ impl Files {
         database: Option<String>,
         paths: Vec<PathBuf>,
         options: Options,
+        copies: &Bound<'_, ParquetCopies>,
     ) -> PyResult<Call> {
         let is_dry = options.dry_run;
+        let room = ImportRoom::default().with_copies(std::mem::take(&mut copies.borrow_mut().0));
         let import = Import::from_paths(&paths).options(options.checked().or_raise(py)?);
+        let import = import.within(room);
         self.0.call(py, async move |client| {
             let (mut errors, mut notes) = (Vec::new(), Vec::new());
+            let mut first_failure = None;
             let import = import.on_event(|event| match event {
                 ImportEvent::Failed(it) if errors.len() < LISTED => {
+                    first_failure.get_or_insert_with(|| it.clone());
                     let mut problem = json!({"line": it.line, "message": it.error.to_string()});
                     if let Some(file) = it.file {
                         problem["file"] = file.to_string_lossy().into();
@@ -95,7 +101,13 @@ impl Files {
                 import.run(&client, database.as_deref()).await
             };
             let error = match ended {
-                Ok(summary) => return report(&summary, &errors, &notes),
+                Ok(summary) => {
+                    let done = report(&summary, &errors, &notes)?;
+                    return match first_failure.filter(|_| !is_dry) {
+                        None => Ok(done),
+                        Some(first) => Err(lost_rows(&summary, first).with("report", done)),
+                    };
+                }
                 Err(error) => error,
             };
 
@@ -304,6 +316,22 @@ fn mark(option: &str, text: Option<String>) -> Result<Mark> {
             .map(Mark::Char)
             .map_err(|_| refused(format!("{option} is one character, or '' for none"))),
     }
+}
+
+/// The failure of an import that has run to its end, and has not stored all documents.
+fn lost_rows(summary: &ImportSummary, first: FailedDocument) -> Failure {
+    let (changed, failed) = (summary.imported(), summary.failed);
+    let all = changed + summary.kept + failed;
+    let file = first.file.map(|file| format!("{}, ", file.display())).unwrap_or_default();
+    let message = format!(
+        "{failed} of {all} documents were not imported, and {changed} were stored; {file}line {}: {}",
+        first.line, first.error
+    );
+    let error = match changed {
+        0 => first.error,
+        _ => Error::PartlyDone { changed, cause: Box::new(first.error) },
+    };
+    Failure::Database { error: Box::new(error), message: Some(message), details: Vec::new() }
 }
 
 fn report(summary: &ImportSummary, errors: &[serde_json::Value], notes: &[String]) -> Answer {

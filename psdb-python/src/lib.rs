@@ -35,6 +35,7 @@ mod known_texts;
 mod locks;
 mod mutex;
 mod names;
+mod parquet_copies;
 mod paths;
 mod process;
 mod reply;
@@ -66,6 +67,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<locks::Locks>()?;
     module.add_class::<users::Users>()?;
     module.add_class::<files::Files>()?;
+    module.add_class::<parquet_copies::ParquetCopies>()?;
     module.add_class::<faults::Faults>()?;
     module.add_class::<transactions::Transaction>()?;
     module.add_class::<transactions::Attempts>()?;

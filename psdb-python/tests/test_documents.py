@@ -236,8 +236,9 @@ def test_a_notebook_shows_a_table_and_takes_no_results(films):
 
 def test_files(psdb_client, films, tmp_path):
     (tmp_path / "in.csv").write_text("_id;zip;price\nran;01;1,5\nup;02;2,5\n")
-    with pytest.warns(psdb.SkippedWarning, match="1 of 2 documents"):
-        report = films.import_file(tmp_path / "in.csv", types={"zip": "text"})
+    with pytest.raises(psdb.PartlyDone, match="1 of 2 documents") as raised:
+        films.import_file(tmp_path / "in.csv", types={"zip": "text"})
+    report = raised.value.details["report"]
     assert (report["inserted"], report["errors"][0]["line"]) == (1, 2)
     assert films.import_file(tmp_path / "in.csv", on_conflict="merge")["changed"] == 2
     assert (films.get("ran")["price"], films.get("up")["zip"]) == (1.5, "02")

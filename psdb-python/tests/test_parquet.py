@@ -2,10 +2,8 @@
 
 import asyncio
 import contextlib
-import gc
 import json
 import sys
-import tempfile
 import uuid
 import warnings
 from datetime import UTC, date, datetime, time
@@ -204,8 +202,6 @@ def test_arrow_tables_are_inserted(rows: psdb.Database[Any]) -> None:
 def test_arrow_files_are_read_through_a_copy(
     rows: psdb.Database[Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (copies := tmp_path / "copies").mkdir()
-    monkeypatch.setattr(tempfile, "tempdir", str(copies))
     frame = polars.DataFrame(pa.Table.from_pylist(NESTED))
     frame.write_ipc(file := tmp_path / "a.arrow")
     frame.write_ipc_stream(tmp_path / "b.arrow")
@@ -223,5 +219,29 @@ def test_arrow_files_are_read_through_a_copy(
     monkeypatch.setitem(sys.modules, "pyarrow.parquet", None)
     with pytest.raises(psdb.InvalidArgument, match="needs pyarrow"):
         rows.import_file(file)
-    gc.collect()
-    assert list(copies.iterdir()) == []
+
+
+def test_the_copy_of_an_arrow_file_has_no_plain_values(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (copies := tmp_path / "copies").mkdir()
+    monkeypatch.setenv("TMPDIR", str(copies))
+    # Parquet has the smallest value uncompressed, in its statistics.
+    values = sorted(f"confidential {number:064x}" for number in range(2_000))
+    polars.DataFrame({"v": values}).write_ipc(file := tmp_path / "a.arrow")
+
+    def temporary_files() -> list[bytes]:
+        opened = Path("/proc/self/fd").iterdir()
+        return [it.read_bytes() for it in opened if it.resolve().parent == copies]
+
+    async def imported() -> None:
+        async with await psdb.aio.open(tmp_path / "data", key="correct horse") as client:
+            patients = await client.create("patients")
+            importing = patients.import_file(file)
+            [copy] = temporary_files()
+            await importing
+            assert b"confidential" not in copy and b"PAR1" not in copy
+            assert not any(copies.iterdir())
+            assert await patients.find(sort="v", select="v").to_list() == values
+
+    asyncio.run(imported())

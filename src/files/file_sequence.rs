@@ -131,6 +131,13 @@ impl SourceFile {
         let encoding = options.known_encoding().map_err(io::Error::other)?;
         // Only CSV has its remarks now. All other files have them with their documents.
         let unseen = remarks.unseen();
+        let typed = || {
+            let file = ImportInput::File(self.open()?, path.clone());
+            Ok(Table::Typed(input::open(file, options, &unseen, room.clone())?.0.names()))
+        };
+        if room.converted.open(path).is_some() {
+            return typed();
+        }
         let seen = if options.is_csv() { remarks } else { &unseen };
         let opened = source::open(Box::new(self.open()?), encoding, seen)?;
         input::check_content(options, Some(opened.content))?;
@@ -152,10 +159,7 @@ impl SourceFile {
             SourceContent::Bson | SourceContent::MongoArchive => Err(io::Error::other(
                 "it is a dump of MongoDB, which is imported alone; name its directory",
             )),
-            SourceContent::Text | SourceContent::Parquet => {
-                let file = ImportInput::File(self.open()?, path.clone());
-                Ok(Table::Typed(input::open(file, options, &unseen, room.clone())?.0.names()))
-            }
+            SourceContent::Text | SourceContent::Parquet => typed(),
         }
     }
 }

@@ -20,7 +20,7 @@ use super::file_sequence::{FileSequence, SourceFile};
 use super::format::FileFormat;
 use super::import::ImportOptions;
 use super::json::JsonDocuments;
-use super::room::{ImportRoom, SourceCopy};
+use super::room::{ImportRoom, Seekable, SourceCopy};
 use super::source::{self, OpenedSource, Remarks, SourceContent};
 use super::window::ReadWindow;
 use super::workbook::SheetReader;
@@ -80,6 +80,10 @@ pub(super) fn open(
             return Ok((DocumentReader::Folder(folder), collections));
         }
         ImportInput::File(file, path) => {
+            if let Some(copy) = room.converted.open(&path) {
+                check_content(options, Some(SourceContent::Parquet))?;
+                return Ok((parquet_reader(copy, options, remarks)?, Vec::new()));
+            }
             again = Again::File(file.try_clone()?);
             beside = folder::beside(&path);
             Box::new(file)
@@ -104,21 +108,14 @@ pub(super) fn open(
         SourceContent::Parquet if room.is_of_node => Err(io::Error::other(
             "it is a Parquet file, which a node does not read; use 'psdb import' or Python",
         )),
-        #[cfg(feature = "parquet")]
         SourceContent::Parquet => {
             let file = room.seekable(opened.reader, again.into_file(), source::PARQUET_MAGIC)?;
             let file = file.ok_or_else(|| {
                 let limit = super::room::MAX_COPY_BYTES >> 20;
                 io::Error::other(format!("it has more than {limit} MiB; save it as a file first"))
             })?;
-            let rows =
-                super::parquet::ParquetDocuments::open(file, &options.csv, converter, remarks)?;
-            Ok((DocumentReader::Parquet(Box::new(rows)), Vec::new()))
+            Ok((parquet_reader(file, options, remarks)?, Vec::new()))
         }
-        #[cfg(not(feature = "parquet"))]
-        SourceContent::Parquet => Err(io::Error::other(
-            "it is a Parquet file, and this program is built without the feature 'parquet' of psdb",
-        )),
 
         SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
             Err(without_metadata())
@@ -137,6 +134,28 @@ pub(super) fn open(
         }
         SourceContent::Text => Ok((json_reader(opened.reader, options, remarks)?, Vec::new())),
     }
+}
+
+#[cfg(feature = "parquet")]
+fn parquet_reader(
+    file: Box<dyn Seekable>,
+    options: &ImportOptions,
+    remarks: &Remarks,
+) -> io::Result<DocumentReader> {
+    let converter = converter(options, remarks);
+    let rows = super::parquet::ParquetDocuments::open(file, &options.csv, converter, remarks)?;
+    Ok(DocumentReader::Parquet(Box::new(rows)))
+}
+
+#[cfg(not(feature = "parquet"))]
+fn parquet_reader(
+    _: Box<dyn Seekable>,
+    _: &ImportOptions,
+    _: &Remarks,
+) -> io::Result<DocumentReader> {
+    Err(io::Error::other(
+        "it is a Parquet file, and this program is built without the feature 'parquet' of psdb",
+    ))
 }
 
 fn csv_reader(

@@ -70,6 +70,7 @@ mod json;
 mod non_finite;
 #[cfg(feature = "parquet")]
 mod parquet;
+mod parquet_copies;
 mod pattern;
 mod room;
 mod sorted;
@@ -90,6 +91,8 @@ pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict, PipelineFile,
 };
+#[doc(hidden)]
+pub use parquet_copies::ParquetCopies;
 pub use pattern::matching_paths;
 #[doc(hidden)]
 pub use room::ImportRoom;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::FileError;
+use super::{FileError, ParquetCopies};
 use crate::Error;
 use crate::env::{Env, TemporaryFile};
 
@@ -33,6 +33,7 @@ pub struct ImportRoom {
     workbooks: Arc<Semaphore>,
     /// Whether other users depend on this process, so that no file may choose how much it takes.
     pub(super) is_of_node: bool,
+    pub(super) converted: Arc<ParquetCopies>,
 }
 
 impl Default for ImportRoom {
@@ -49,7 +50,14 @@ impl ImportRoom {
             env,
             workbooks: Arc::new(Semaphore::new(WORKBOOK_BYTES as usize)),
             is_of_node: true,
+            converted: Arc::default(),
         }
+    }
+
+    /// The same room, whose imports read these copies in the place of their originals.
+    #[must_use]
+    pub fn with_copies(self, copies: ParquetCopies) -> ImportRoom {
+        ImportRoom { converted: Arc::new(copies), ..self }
     }
 
     pub(super) fn copy(&self) -> SourceCopy {

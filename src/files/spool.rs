@@ -14,9 +14,7 @@ pub(super) struct Spool {
 
 impl Spool {
     pub(super) fn create() -> io::Result<Spool> {
-        let env = client_env();
-        env.set_spill_limits(SpillLimits { disk_bytes: u64::MAX, ..SpillLimits::default() });
-        Ok(Spool { file: env.temporary_file().map_err(failed)?, written: 0, read: 0 })
+        Ok(Spool { file: unlimited_file()?, written: 0, read: 0 })
     }
 }
 
@@ -41,8 +39,15 @@ impl Read for Spool {
     }
 }
 
+/// An encrypted temporary file that only the disk limits.
+pub(super) fn unlimited_file() -> io::Result<TemporaryFile> {
+    let env = client_env();
+    env.set_spill_limits(SpillLimits { disk_bytes: u64::MAX, ..SpillLimits::default() });
+    env.temporary_file().map_err(failed)
+}
+
 /// Leaves out the words about queries.
-fn failed(error: Error) -> io::Error {
+pub(super) fn failed(error: Error) -> io::Error {
     match error {
         Error::QueryLimit { limit } => io::Error::other(limit),
         error => io::Error::other(error),

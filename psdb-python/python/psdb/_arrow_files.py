@@ -1,63 +1,71 @@
-"""Lets an import read files of Arrow (Feather): pyarrow writes them as Parquet first."""
+"""Lets an import read files of Arrow (Feather): pyarrow writes them as Parquet first.
+
+Invariant: the copy reaches the disk only encrypted, because its database may be encrypted.
+"""
 
 from __future__ import annotations
 
 import importlib
+import io
 import os
-import weakref
 from typing import Any
 
 from ._arguments import Path
 from ._errors import InvalidArgument
+from ._native import ParquetCopies
 
 # How a file and a stream of Arrow begin, and a file of the first version of Feather.
 _FILE = b"ARROW1\0\0"
 _STREAM = b"\xff\xff\xff\xff"
 _FEATHER_1 = b"FEA1"
 
+_BUFFER_BYTES = 1 << 20
 
-class ReadablePaths:
-    """The paths of an import, with a temporary copy in the place of each file of Arrow.
 
-    The copies are removed by `close`, or when this object is dropped.
-    """
-
-    def __init__(self, paths: list[Path]) -> None:
-        self._copies: list[weakref.finalize[Any, Any]] = []
-        self.paths = [self._readable(path) for path in paths]
-
-    def close(self) -> None:
-        """Removes the copies."""
-        for remove in self._copies:
-            remove()
-
-    def _readable(self, path: Path) -> Path:
+def parquet_copies(paths: list[Path]) -> ParquetCopies:
+    """Converts the files of Arrow among these paths."""
+    copies = ParquetCopies()
+    for path in dict.fromkeys(map(os.fspath, paths)):
         start = _start_of(path)
         # The names of a CSV file can begin with the same letters.
-        if not start.startswith((_FILE, _STREAM, _FEATHER_1)) or b"\0" not in start:
-            return path
-        try:
-            parquet = importlib.import_module("pyarrow.parquet")
-        except ImportError as error:
-            raise InvalidArgument(f"{path} is an Arrow file, which needs pyarrow") from error
+        if start.startswith((_FILE, _STREAM, _FEATHER_1)) and b"\0" in start:
+            with io.BufferedWriter(_Copy(copies, path), _BUFFER_BYTES) as copy:
+                _convert(path, start, copy)
+    return copies
 
-        folder = importlib.import_module("tempfile").mkdtemp(prefix="psdb-")
-        self._copies.append(
-            weakref.finalize(self, importlib.import_module("shutil").rmtree, folder)
-        )
-        # Notes and errors then still have the name of the file.
-        copy = os.path.join(folder, os.path.basename(path))
-        pyarrow = importlib.import_module("pyarrow")
-        try:
-            with pyarrow.OSFile(os.fspath(path)) as source:
-                schema, batches = _batches(pyarrow, source, start)
-                with parquet.ParquetWriter(copy, schema) as writer:
-                    for batch in batches:
-                        batch.validate(full=True)
-                        writer.write_batch(batch)
-        except pyarrow.ArrowException as error:
-            raise InvalidArgument(f"{path}: the Arrow file cannot be read: {error}") from error
-        return copy
+
+class _Copy(io.RawIOBase):
+    """The copy of one file, as a stream that pyarrow can write."""
+
+    def __init__(self, copies: ParquetCopies, original: Path) -> None:
+        self._copies = copies
+        self._original = original
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        written = bytes(data)
+        self._copies.append(self._original, written)
+        return len(written)
+
+
+def _convert(path: str, start: bytes, copy: object) -> None:
+    try:
+        parquet = importlib.import_module("pyarrow.parquet")
+    except ImportError as error:
+        raise InvalidArgument(f"{path} is an Arrow file, which needs pyarrow") from error
+
+    pyarrow = importlib.import_module("pyarrow")
+    try:
+        with pyarrow.OSFile(path) as source:
+            schema, batches = _batches(pyarrow, source, start)
+            with parquet.ParquetWriter(copy, schema) as writer:
+                for batch in batches:
+                    batch.validate(full=True)
+                    writer.write_batch(batch)
+    except pyarrow.ArrowException as error:
+        raise InvalidArgument(f"{path}: the Arrow file cannot be read: {error}") from error
 
 
 def _start_of(path: Path) -> bytes:

@@ -8,7 +8,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 from . import _native
 from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, several
 from ._database import Database
-from ._files import ImportOptions, import_options, imported
+from ._files import ImportOptions, import_options
 from ._keys import native_key
 from ._lock import Lock
 from ._reports import (
@@ -131,9 +131,12 @@ class Client(Scope):
     # Files
 
     def import_dump(self, path: Path, **options: Unpack[ImportOptions]) -> ImportReport:
-        """Stores a folder or an archive of `mongodump`, each collection as a database."""
-        call = _native.Files(self._client).import_file(None, [path], import_options(options))
-        return self._run(call, imported)
+        """Stores a folder or an archive of `mongodump`, each collection as a database.
+
+        If documents are refused, it raises as `Database.import_file` does.
+        """
+        files, copies = _native.Files(self._client), _native.ParquetCopies()
+        return self._run(files.import_file(None, [path], import_options(options), copies))
 
     def backup(
         self, directory: Path, *, key: str | bytes | None = None, key_file: Path | None = None

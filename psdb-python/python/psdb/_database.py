@@ -28,11 +28,11 @@ from ._arguments import (
     ranked,
     several,
 )
-from ._arrow_files import ReadablePaths
+from ._arrow_files import parquet_copies
 from ._errors import AlreadyExists, InvalidArgument, InvalidValue
 from ._events import Event, WriteKind
 from ._feed import Feed
-from ._files import ExportFormat, ImportOptions, exported, import_options, import_paths, imported
+from ._files import ExportFormat, ImportOptions, exported, import_options, import_paths
 from ._inserts import Stream, documents_in
 from ._models import reader
 from ._names import stored_path
@@ -848,17 +848,12 @@ class Database(Generic[T]):
         """Stores the documents of a JSON, NDJSON, CSV, Excel, Parquet, Arrow or BSON file.
 
         Several paths, or a string such as "*.csv", are one import, in which each column has one
-        type. A refused document does not end the import, and causes a `SkippedWarning`.
+        type. A refused document does not end the import, which then raises `PartlyDone`, or the
+        first error if nothing was stored. `details["report"]` has the report.
         """
-        native = import_options(options)
-        files = ReadablePaths(import_paths(path))
-        call = _native.Files(self._client).import_file(self.name, files.paths, native)
-
-        def finished(report: ImportReport) -> ImportReport:
-            files.close()
-            return imported(report)
-
-        return self._run(call, finished)
+        native, paths = import_options(options), import_paths(path)
+        files = _native.Files(self._client)
+        return self._run(files.import_file(self.name, paths, native, parquet_copies(paths)))
 
     def export(
         self, path: Path, *, format: ExportFormat | None = None, for_spreadsheets: bool = False

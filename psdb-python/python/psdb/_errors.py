@@ -111,7 +111,7 @@ class PartlyDone(Error):
     """Some documents were changed before the rest failed.
 
     `details["changed"]` says how many. After `insert_many`, `details["results"]` has an id or an
-    exception for each document.
+    exception for each document. After an import, `details["report"]` has its report.
     """
 
 
@@ -144,7 +144,7 @@ class Internal(Error):
 
 
 class SkippedWarning(UserWarning):
-    """Documents were left out, because a lambda raised on them or an import refused them."""
+    """Documents were left out, because a lambda raised on them."""
 
 
 class FieldWarning(UserWarning):

@@ -6,7 +6,6 @@ from typing import Any, Literal, TypeAlias, TypedDict
 
 from ._arguments import Path, several
 from ._native import matching_paths
-from ._reports import ImportReport
 from ._warnings import Skipped, counted, warn
 
 ExportFormat: TypeAlias = Literal["ndjson", "json", "csv", "tsv", "parquet"]
@@ -67,15 +66,6 @@ def import_options(given: ImportOptions) -> dict[str, Any]:
     if options["null"] is not None:
         options["null"] = several(options["null"])
     return options
-
-
-def imported(report: ImportReport) -> ImportReport:
-    """Warns if an import has refused documents."""
-    for first in report["errors"][:1]:
-        count = f"{report['failed']} of {report['read']} documents were not imported"
-        file = f"{first['file']}, " if "file" in first else ""
-        warn(f"{count}; {file}line {first['line']}: {first['message']}")
-    return report
 
 
 def exported(reply: tuple[int, Skipped, list[str]]) -> int:
