@@ -5,6 +5,8 @@
 //!    cannot lock out all of them by mistake.
 //! 2. `since` of a user is a version that no earlier user of the name had. So a login or a token of
 //!    a deleted user is not valid for a new one of the same name.
+//! 3. The first user makes users required in the same step, unless they were made optional before.
+//!    So no cluster looks protected and serves everyone, unless that was chosen.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -16,6 +18,9 @@ use crate::protocol::{
 };
 use crate::sorted::SortedSet;
 use crate::types::{Error, Feature, Limits, Result, Timestamp};
+
+/// The permission to change users.
+const CLUSTER: Right = Right { role: Role::Cluster, database: None };
 
 impl Metadata {
     /// Who may do what.
@@ -41,6 +46,21 @@ impl Metadata {
             AccessChange::CreateToken { user, .. } => Some(user.clone()),
             _ => None,
         };
+        let mut are_users_optional = self.are_users_optional;
+        if Feature::FirstUser.exists_at(self.level) {
+            match &change {
+                AccessChange::Require(is_required) => are_users_optional = !is_required,
+                AccessChange::CreateUser { name, rights, .. }
+                    if rules.users.is_empty() && !are_users_optional =>
+                {
+                    if !rights.contains(&CLUSTER) {
+                        return Err(first_user_is_no_administrator(name));
+                    }
+                    rules.is_required = true;
+                }
+                _ => {}
+            }
+        }
         apply(&mut rules, time, change)?;
         self.check_tokens(&rules, token_for.as_deref())?;
         if rules.is_required && !rules.users.values().any(may_administer) {
@@ -49,6 +69,7 @@ impl Metadata {
             ));
         }
         self.access = Arc::new(rules);
+        self.are_users_optional = are_users_optional;
         Ok(Response::Done)
     }
 
@@ -78,7 +99,16 @@ impl Metadata {
 }
 
 fn may_administer(user: &UserRecord) -> bool {
-    user.rights.contains(&Right { role: Role::Cluster, database: None })
+    user.rights.contains(&CLUSTER)
+}
+
+fn first_user_is_no_administrator(name: &str) -> Error {
+    invalid(format!(
+        "'{name}' would be the first user, and requests without a user are refused from then on, \
+         so it needs the permission 'cluster': 'user create admin admin cluster'. To secure a \
+         running cluster step by step, give 'user require off' first, and 'user require on' when \
+         all clients have a user"
+    ))
 }
 
 fn apply(rules: &mut AccessRules, time: Timestamp, change: AccessChange) -> Result<()> {
@@ -172,8 +202,8 @@ fn user<'a>(rules: &'a mut AccessRules, name: &str) -> Result<&'a mut UserRecord
 #[cfg(test)]
 mod tests {
     //! Proves that no change locks out all administrators, that deleted users have no tokens, that
-    //! each user has its own limit of them, that a snapshot keeps the rules, and that a restore
-    //! changes no user.
+    //! each user has its own limit of them, that a snapshot keeps the rules, that a restore
+    //! changes no user, and that the first user makes users required.
 
     use std::collections::BTreeSet;
     use std::time::Duration;
@@ -250,6 +280,60 @@ mod tests {
         assert_eq!(change(metadata, 200, AccessChange::Require(false)), "OK");
         assert!(metadata.access().tokens.is_empty());
         assert_eq!(change(metadata, 201, delete("ada")), "OK");
+    }
+
+    fn at_level(level: u32) -> Metadata {
+        let mut metadata = Metadata::default();
+        metadata.raise(level, Timestamp(0));
+        metadata
+    }
+
+    /// Old logs have first users that require nothing.
+    #[test]
+    fn the_first_user_makes_users_required_from_level_6_on() {
+        for (level, right, result, users, is_required) in [
+            (5, "read", "OK", 1, false),
+            (5, "cluster", "OK", 1, false),
+            (6, "read", "INVALID_ARGUMENT", 0, false),
+            (6, "admin", "INVALID_ARGUMENT", 0, false),
+            (6, "cluster", "OK", 1, true),
+        ] {
+            let metadata = &mut at_level(level);
+            assert_eq!(change(metadata, 1, create("ada", right)), result, "{level} {right}");
+            let rules = metadata.access();
+            assert_eq!((rules.users.len(), rules.is_required), (users, is_required));
+        }
+    }
+
+    #[test]
+    fn users_that_were_made_optional_stay_so_also_in_a_snapshot() {
+        for right in ["read", "cluster"] {
+            let metadata = &mut at_level(6);
+            assert_eq!(change(metadata, 1, AccessChange::Require(false)), "OK");
+            let mut saved = Vec::new();
+            metadata.save(&mut saved).expect("memory accepts it");
+            let loaded = &mut Metadata::load(&mut &saved[..]).expect("it is whole");
+            loaded.raise(6, Timestamp(0));
+
+            assert_eq!(change(loaded, 2, create("ada", right)), "OK");
+            assert!(!loaded.access().is_required, "{right}");
+        }
+    }
+
+    #[test]
+    fn a_stored_cluster_keeps_its_setting_while_it_has_users() {
+        let metadata = &mut at_level(5);
+        assert_eq!(change(metadata, 1, create("eve", "read")), "OK");
+        metadata.raise(6, Timestamp(1));
+        assert_eq!(change(metadata, 2, create("ada", "cluster")), "OK");
+        assert!(!metadata.access().is_required);
+
+        for name in ["eve", "ada"] {
+            assert_eq!(change(metadata, 3, AccessChange::DeleteUser { name: name.into() }), "OK");
+        }
+        assert_eq!(change(metadata, 4, create("eve", "read")), "INVALID_ARGUMENT");
+        assert_eq!(change(metadata, 5, create("ada", "cluster")), "OK");
+        assert!(metadata.access().is_required);
     }
 
     /// Below level 4 all users share one limit, as they do on replicas of release 0.1.1.

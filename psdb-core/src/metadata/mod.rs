@@ -137,6 +137,9 @@ pub struct Metadata {
     page_key: Option<PageKey>,
     /// Who may do what.
     access: Arc<AccessRules>,
+    /// Whether an administrator has chosen to serve requests without a user. A new cluster serves
+    /// them too, but only until its first user.
+    are_users_optional: bool,
     /// `None` until shards are added.
     growth: Option<growth::Growth>,
     /// For each database whose last resharding was aborted, the cause.

@@ -7,6 +7,7 @@
 //! Growth(numbers)        if shards were added, from level 5 on
 //! AbortReasons(texts)    if there are any, from level 5 on
 //! LastBackup(time)       if there was one, from level 5 on
+//! OptionalUsers          if that was chosen, from level 6 on
 //! Header { settings, counters, map, numbers of databases, workers and locks }
 //! Database(record) ...   by id
 //! Worker(record) ...     by number
@@ -49,6 +50,7 @@ enum Record {
     Growth(Growth),
     AbortReasons(BTreeMap<DatabaseId, String>),
     LastBackup(Timestamp),
+    OptionalUsers,
 }
 
 impl Record {
@@ -61,7 +63,8 @@ impl Record {
             Record::Growth(_) => 4,
             Record::AbortReasons(_) => 5,
             Record::LastBackup(_) => 6,
-            Record::Header(_) | Record::Database(_) | Record::Worker(_) | Record::Lock(_) => 7,
+            Record::OptionalUsers => 7,
+            Record::Header(_) | Record::Database(_) | Record::Worker(_) | Record::Lock(_) => 8,
         }
     }
 }
@@ -112,6 +115,9 @@ pub(super) fn save(state: &Metadata, sink: &mut dyn Write) -> Result<(), StateEr
     if let Some(time) = state.last_backup {
         write(sink, &Record::LastBackup(time))?;
     }
+    if state.are_users_optional {
+        write(sink, &Record::OptionalUsers)?;
+    }
     write(sink, &Record::Header(header))?;
     for (_, record) in &state.databases {
         write(sink, &Record::Database(record.as_ref().clone()))?;
@@ -140,6 +146,7 @@ pub(super) fn load(source: &mut dyn Read) -> Result<Metadata, StateError> {
             Record::Growth(growth) => state.growth = Some(growth),
             Record::AbortReasons(reasons) => state.abort_reasons = Arc::new(reasons),
             Record::LastBackup(time) => state.last_backup = Some(time),
+            Record::OptionalUsers => state.are_users_optional = true,
             Record::Header(header) => break header,
             Record::Database(_) | Record::Worker(_) | Record::Lock(_) => {
                 return Err(damaged("it does not begin with a header"));

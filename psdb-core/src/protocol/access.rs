@@ -166,7 +166,7 @@ pub struct TokenRecord {
 /// Who may do what. Clones are snapshots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessRules {
-    /// Grows with every change; 0 if there has never been a user.
+    /// Grows with every change; 0 before the first one.
     pub version: u64,
     /// Whether requests without a user are refused.
     pub is_required: bool,
@@ -256,7 +256,8 @@ impl AccessRules {
 /// A change of the rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
-    /// Adds a user.
+    /// Adds a user. The first one needs [`Role::Cluster`] and makes users required, unless
+    /// `Require(false)` came before.
     CreateUser {
         /// Its name.
         name: String,

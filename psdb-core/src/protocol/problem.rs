@@ -138,8 +138,6 @@ kinds! {
              finish'",
         OldRelease "old_release", "its release is older than":
             "the upgrade is finished, so there is no rollback: start it with the new program",
-        OpenPort "open_port", "others can use port":
-            "give the node a certificate and the cluster users, or bind the port to loopback",
         Certificate "certificate", "a certificate in":
             "replace that file with a valid certificate; the node reads it without a restart",
         Storage "storage_failed", "its disk takes no writes":

@@ -365,6 +365,7 @@ async fn users_are_saved_and_restored() {
     }
 
     let other = three_and_three(942).start().await.expect("starts");
+    other.client().change_access(AccessChange::Require(false)).await.expect("it has no users");
     create_user(&other, "eve", "another hash", &["write"]).await;
     let eve = rules(&other).await.users["eve"].clone();
     let single = restore(&other, &disk).databases(["notes"]).await.expect("restores one");

@@ -60,6 +60,8 @@ impl Trial {
     async fn begin(first: Call, between: Between) -> Trial {
         let builder = Cluster::builder().masters(1).workers(1).replicas(1).shards(2).seed(51);
         let cluster = builder.start().await.expect("starts");
+        let optional = psdb_core::protocol::AccessChange::Require(false);
+        cluster.client().change_access(optional).await.expect("any user may be the first");
         let prepared = first.prepare(&cluster.client()).await;
         let result = first.run(&keyed(&cluster.client(), false), prepared).await;
         let result = result.unwrap_or_else(|error| panic!("{first:?}: {error}"));

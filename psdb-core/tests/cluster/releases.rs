@@ -8,7 +8,7 @@ use bytes::Bytes;
 use psdb_core::codec::frame;
 use psdb_core::env::{Env, SimDisk};
 use psdb_core::protocol::{
-    AccessChange, Hidden, MasterRequest, MasterResponse, Reply, ShardRequest,
+    AccessChange, Hidden, MasterRequest, MasterResponse, Reply, Right, ShardRequest,
 };
 use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Document, Error};
@@ -23,7 +23,8 @@ async fn use_every_feature(cluster: &Cluster) {
     let began = cluster.env().instant();
     let client = cluster.client();
     let password = Hidden("a hash".to_owned());
-    let user = AccessChange::CreateUser { name: "ada".into(), password, rights: [].into() };
+    let rights = [Right::parse("cluster").expect("a right")].into();
+    let user = AccessChange::CreateUser { name: "ada".into(), password, rights };
     client.change_access(user).await.expect("all nodes know users");
 
     let old = client.create_database("old").shards(4).await.expect("creates");

@@ -22,7 +22,6 @@ mod tests {
             ("its disk is nearly full and takes nothing but deletions", "disk_full"),
             ("the replicas at w1:7 are far behind (shards 1)", "replicas_behind"),
             ("its clock is 7 s behind the others: set it right", "wrong_clock"),
-            ("others can use port 0.0.0.0:7 without TLS", "open_port"),
             ("a certificate in w1.pem has expired", "certificate"),
             ("its fan is loud", "unknown"),
         ] {

@@ -70,6 +70,8 @@ pub enum Feature {
     Search,
     /// An expiry refuses writes whose time it cannot read unambiguously.
     CheckedExpiry,
+    /// The first user makes users required, unless they were made optional before.
+    FirstUser,
     /// All that every running node has.
     Base,
 }
@@ -102,7 +104,7 @@ impl Feature {
             | Feature::Months
             | Feature::Windows
             | Feature::Search => 5,
-            Feature::CheckedExpiry | Feature::Base => 6,
+            Feature::CheckedExpiry | Feature::FirstUser | Feature::Base => 6,
         }
     }
 
