@@ -752,8 +752,10 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "A PERMISSION is read, write or admin for all databases, read:NAME for a single one, or \
          cluster for nodes and users. 'create' and 'passwd' ask for the password, or read it from \
          PSDB_NEW_PASSWORD or password_file=FILE. A token has the permissions of its user and is \
-         shown only once. After 'require on', requests without a user are refused.\n\n  \
-         user create ada write:films\n  user token create ada nightly ttl=24h",
+         shown only once. The first user needs cluster, and requests without a user are refused \
+         from then on. To secure a running cluster step by step, give 'require off' before it, \
+         and 'require on' when all clients have a user.\n\n  \
+         user create admin admin cluster\n  user create ada write:films\n  user token create ada nightly ttl=24h",
     ),
     topic(
         "status",

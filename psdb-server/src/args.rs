@@ -74,7 +74,7 @@ pub(crate) enum UsersMode {
     // With doc comments here, `--help` would have several lines for each option.
     // Only those of users, also before there is one.
     Required,
-    // All, until `psdb user require` is given.
+    // Also those from this machine without a user, until users are required.
     Optional,
 }
 
@@ -209,18 +209,19 @@ pub(crate) struct Values {
     #[arg(long, value_enum, value_name = "WHEN", env = "PSDB_TLS")]
     pub(crate) tls: Option<TlsMode>,
     /// Whether this node serves clients without a user: 'required' refuses them from the first
-    /// start on; by default `psdb user require` decides.
+    /// start on, as a port outside loopback does by itself; by default `psdb user require` decides.
     #[arg(long, value_enum, value_name = "WHEN", env = "PSDB_USERS")]
     pub(crate) users: Option<UsersMode>,
     /// What the audit log has besides refusals: 'admin' for administration, 'writes' also for
     /// writes of documents, 'all' also for reads; admin.
     #[arg(long, value_enum, value_name = "WHAT", env = "PSDB_AUDIT")]
     pub(crate) audit: Option<AuditMode>,
-    /// Does not warn of ports that others can use without TLS or without a user.
+    /// Lets other machines use this node without TLS, and without a user while users are not
+    /// required. Everyone who reaches its ports can then read and delete all data.
     #[arg(long, num_args = 0, default_missing_value = "true")]
     pub(crate) insecure: Option<bool>,
     /// The file with the name and the password hash of the first user, which `psdb-server init`
-    /// writes (master).
+    /// writes (master, dev).
     #[arg(long, value_name = "FILE", env = "PSDB_FIRST_USER")]
     pub(crate) first_user: Option<PathBuf>,
     /// The API server of Kubernetes. On SIGTERM the worker asks it whether its stateful set was

@@ -283,10 +283,16 @@ fn settings_of(node: &Node, nodes: &[Node]) -> String {
         format!("masters = [{}]\n", quoted(masters().map(|master| master.peers.clone())))
     };
     let Node { name, clients, peers, .. } = node;
+    // A node would advertise the address to which it is bound, but its certificate has the name.
+    let advertised = if clients.parse::<std::net::SocketAddr>().is_ok() {
+        String::new()
+    } else {
+        format!("advertise = \"{clients}\"\npeer-advertise = \"{peers}\"\n")
+    };
     format!(
         "{RELATIVE}node-id = \"{name}\"\nlisten = \"{clients}\"\npeer-listen = \"{peers}\"\n{own}\
-         data-dir = \"data\"\ncert = \"cert.pem\"\nkey = \"key.pem\"\nca = \"ca.pem\"\n\
-         users = \"required\"\n"
+         {advertised}data-dir = \"data\"\ncert = \"cert.pem\"\nkey = \"key.pem\"\n\
+         ca = \"ca.pem\"\nusers = \"required\"\n"
     )
 }
 

@@ -102,7 +102,8 @@ Its last change is of {time}. It knows:
 Documents, indexes and the places of replicas are as the workers have them. Later changes of these
 may be lost:
   - users, passwords, permissions and tokens: those that were revoked are valid again
-  - 'user require on': if users are NOT required above, requests without a user are served
+  - 'user require on': if users are NOT required above, requests without a user are served on
+    loopback, with a certificate of --client-ca, and by nodes with --insecure
   - locks: a holder may lose its lock; new fencing tokens are higher than all earlier ones
   - names of databases: a database that this master does not know is called recovered-ID
   - a restore that was not complete: its databases lack documents, and status does not say so

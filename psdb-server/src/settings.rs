@@ -13,10 +13,9 @@ use psdb::env::SpillLimits;
 use psdb::protocol::WorkerTraits;
 use psdb::{Address, duration, validate_database_name};
 
-use crate::access::{AuditMode, Exposure};
+use crate::access::AuditMode;
 use crate::args::{LogFormat, NodeArguments, OnOff, TlsMode, UsersMode, Values};
 use crate::exit::ExitError;
-use crate::serve::Callers;
 use crate::tls::{ListenCertificate, TlsSettings};
 use crate::web::{Proxies, Sites};
 
@@ -49,6 +48,13 @@ pub(crate) enum ProcessRole {
     },
 }
 
+impl ProcessRole {
+    /// Whether other nodes connect to this process.
+    pub(crate) fn has_peers(&self) -> bool {
+        !matches!(self, ProcessRole::Dev { .. })
+    }
+}
+
 /// How a worker reaches the API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KubernetesSettings {
@@ -63,7 +69,7 @@ pub(crate) struct Protection {
     /// Whether clients need a user from the first start on.
     pub(crate) needs_users: bool,
     pub(crate) audit: AuditMode,
-    /// Whether open ports are meant.
+    /// Whether other machines may use the node without TLS, and without a user.
     pub(crate) is_insecure: bool,
     /// The file with the first user.
     pub(crate) first_user: Option<PathBuf>,
@@ -131,17 +137,6 @@ impl NodeSettings {
     }
 }
 
-impl NodeSettings {
-    /// What to warn of, if these ports can be reached by others; `None` if they are meant to be.
-    pub(crate) fn exposure(&self, mut ports: Vec<(Callers, String)>) -> Option<Exposure> {
-        // The port for metrics is read by clients too. Port 0 stands for any, on the same address.
-        ports.extend(self.metrics_listen.iter().map(|at| (Callers::Clients, at.clone())));
-        let has_tls = self.tls.as_ref().is_some_and(|tls| tls.is_required);
-        let is_strict = self.protection.needs_users;
-        (!self.protection.is_insecure).then_some(Exposure { ports, has_tls, is_strict })
-    }
-}
-
 fn read_file(path: &Path) -> Result<Values, ExitError> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         ExitError::configuration(format!("could not read {}: {error}", path.display()))
@@ -185,7 +180,6 @@ fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
         ("kubernetes-api", values.kubernetes_api.is_some(), &["worker"]),
         ("service-account", values.service_account.is_some(), &["worker"]),
         ("ca", values.ca.is_some(), &["master", "worker"]),
-        ("first-user", values.first_user.is_some(), &["master", "worker"]),
     ];
 
     let unused =

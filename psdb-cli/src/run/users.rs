@@ -37,7 +37,7 @@ impl Runner {
                 let password = hashed(&name, password_file.as_deref()).await?;
                 let rights = rights.into_iter().collect();
                 let change = AccessChange::CreateUser { name: name.clone(), password, rights };
-                (change, "created", name)
+                return self.create_user(&client, &name, change).await;
             }
             User::Password { name, password_file } => {
                 let password = hashed(&name, password_file.as_deref()).await?;
@@ -70,6 +70,19 @@ impl Runner {
         client.change_access(change).await?;
         let text = format!("User '{name}' {done}");
         self.output.answer("user", &text, vec![("user", Json::text(&name))])
+    }
+
+    async fn create_user(&mut self, client: &Client, name: &str, change: AccessChange) -> Done {
+        client.change_access(change).await?;
+        let mut text = format!("User '{name}' created");
+        // Only the first user ends the access of the connection that has created it.
+        if matches!(client.session().await, Err(psdb::Error::Unauthenticated { .. })) {
+            text = format!(
+                "{text}; requests without a user are refused from now on, so connect with \
+                 --user {name}"
+            );
+        }
+        self.output.answer("user", &text, vec![("user", Json::text(name))])
     }
 
     async fn list_users(&mut self, client: &Client) -> Done {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
-use psdb::protocol::{Effect, Need, Operation};
+use psdb::protocol::{AccessRules, Effect, Need, Operation};
 use psdb::wire::methods::operation_of;
 use psdb::wire::status;
 use psdb::{Error, Outcome};
@@ -15,7 +15,7 @@ use tonic::body::Body;
 
 use super::audit::{AuditMode, AuditRecord, AuditSlot, OpenLine};
 use super::rules::FIRST_ANSWER_TIMEOUT;
-use super::{Access, Bearer, check_with};
+use super::{Access, Bearer, PortKind};
 use crate::answer_end;
 use crate::limiter::time_left;
 use crate::tls::RemoteCaller;
@@ -47,7 +47,7 @@ impl Access {
         } else {
             // A node that has just started does not know the rules yet.
             let limit = time_left(request.headers()).unwrap_or(RULES_TIMEOUT);
-            let identified = self.identify(request.headers());
+            let identified = self.identify(request.extensions().get(), request.headers());
             tokio::time::timeout(limit, identified).await.unwrap_or_else(|_elapsed| {
                 Err(Error::Unavailable {
                     what: "the masters".into(),
@@ -71,9 +71,28 @@ impl Access {
     /// # Errors
     ///
     /// [`Error::Unauthenticated`] when required credentials are missing, or are not valid.
-    pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Bearer, Error> {
-        let bearer = Bearer::of(headers, &*self.rules().await?)?;
-        self.check(&bearer, Need::User).await?;
+    async fn identify(
+        &self,
+        caller: Option<&RemoteCaller>,
+        headers: &HeaderMap,
+    ) -> Result<Bearer, Error> {
+        self.bearer_at(PortKind::Clients, caller, headers, &*self.rules().await?, Need::User)
+    }
+
+    /// The user of a request to a port, if the request may do what needs `need`.
+    fn bearer_at(
+        &self,
+        port: PortKind,
+        caller: Option<&RemoteCaller>,
+        headers: &HeaderMap,
+        rules: &AccessRules,
+        need: Need<'_>,
+    ) -> Result<Bearer, Error> {
+        let bearer = Bearer::of(headers, rules)?;
+        self.check_by(rules, &bearer, need)?;
+        if bearer == Bearer::Unknown {
+            self.exposure.check_anonymous(port, caller, headers)?;
+        }
         Ok(bearer)
     }
 
@@ -97,14 +116,16 @@ impl Access {
     /// # Errors
     ///
     /// [`Error::Unauthenticated`], [`Error::PermissionDenied`].
-    pub(crate) async fn check_scrape(&self, headers: &HeaderMap) -> Result<(), Error> {
+    pub(crate) async fn check_scrape(
+        &self,
+        caller: Option<&RemoteCaller>,
+        headers: &HeaderMap,
+    ) -> Result<(), Error> {
         // Within this time, a node that had no users goes on without the masters.
         let Ok(Ok(rules)) = tokio::time::timeout(FIRST_ANSWER_TIMEOUT, self.rules()).await else {
             let reason = "this node does not know the users yet; no master has answered it".into();
             return Err(Error::Unauthenticated { reason });
         };
-        let bearer = Bearer::of(headers, &rules)?;
-        let user = self.user(&rules, &bearer)?;
-        check_with(&rules, user, Need::Cluster)
+        self.bearer_at(PortKind::Metrics, caller, headers, &rules, Need::Cluster).map(drop)
     }
 }

@@ -43,7 +43,7 @@ impl FirstUser {
         }
     }
 
-    /// Creates the user if there has never been one.
+    /// Creates the user if there has never been one. That makes users required.
     pub(crate) async fn create(self, access: Arc<Access>, client: Client) {
         let rights = [Role::Admin, Role::Cluster].map(|role| Right { role, database: None });
         let create = AccessChange::CreateUser {
@@ -51,16 +51,12 @@ impl FirstUser {
             password: self.password,
             rights: rights.into(),
         };
-        // If there were users before, the cluster is not new.
-        while access.rules().await.is_ok_and(|rules| rules.version <= 1) {
-            let created = match client.change_access(create.clone()).await {
+        // If the rules have changed before, the cluster is not new.
+        while access.rules().await.is_ok_and(|rules| rules.version == 0) {
+            match client.change_access(create.clone()).await {
                 Ok(()) | Err(Error::UserExists { .. }) => {
-                    client.change_access(AccessChange::Require(true)).await
+                    return tracing::info!(user = self.name, "the first user can log in");
                 }
-                Err(error) => Err(error),
-            };
-            match created {
-                Ok(()) => return tracing::info!(user = self.name, "the first user can log in"),
                 Err(error) => tracing::debug!(%error, "the first user was not created yet"),
             }
             tokio::time::sleep(PAUSE).await;

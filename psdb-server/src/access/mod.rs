@@ -10,7 +10,7 @@
 //! taken away ends a stream in its middle, and the wait for a lock.
 //!
 //! - `audit`: writes down who did what.
-//! - `exposure`: which ports others could misuse.
+//! - `exposure`: what the ports need that other machines can reach.
 //! - `first_user`: creates the administrator of a new cluster.
 //! - `bearer`: who a token belongs to.
 //! - `authentication`: finds the user of each request, and refuses requests without one.
@@ -49,7 +49,7 @@ use tokio::sync::watch;
 
 pub(crate) use audit::{AuditMode, AuditSlot, write_refusal};
 pub(crate) use bearer::Bearer;
-pub(crate) use exposure::Exposure;
+pub(crate) use exposure::{Exposure, PortKind};
 pub(crate) use first_user::FirstUser;
 pub(crate) use messages::{Checked, WaitingClaim};
 pub(crate) use password_reset::apply_password_reset;
@@ -78,8 +78,7 @@ pub(crate) struct Access {
     names: Mutex<BTreeMap<DatabaseId, Arc<str>>, rank::DatabaseNames>,
     queries: Queries,
     audit: AuditMode,
-    /// The node's open ports, and the warnings about them.
-    exposure: Option<Exposure>,
+    exposure: Exposure,
 }
 
 impl std::fmt::Debug for Access {
@@ -240,12 +239,6 @@ impl Access {
             }
             _ => Ok(()),
         }
-    }
-
-    /// How many ports of this node others can misuse.
-    pub(crate) fn unprotected_ports(&self) -> usize {
-        let rules = self.rules.borrow().clone().unwrap_or_default();
-        self.exposure.as_ref().map_or(0, |exposure| exposure.warnings(&rules).len())
     }
 
     /// The name of a user, for the audit log.

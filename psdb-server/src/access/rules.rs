@@ -4,8 +4,8 @@
 //! do not answer, the node goes on with what it has.
 //!
 //! A node that starts asks the masters before it serves clients. If no master answers, it serves
-//! them only if there were no users at its last contact, which it has written down in its
-//! directory. The same holds for its metrics.
+//! them only on loopback, and only if there were no users at its last contact, which it has written
+//! down in its directory. The same holds for its metrics.
 //!
 //! Invariant: that note is durably removed before the node confirms that it knows a user.
 
@@ -48,8 +48,7 @@ pub(crate) struct RulesSource<'a> {
     /// Whether this node refuses requests without a user from its start on.
     pub(crate) is_strict: bool,
     pub(crate) audit: AuditMode,
-    /// The ports to warn of; `None` if they are meant to be open.
-    pub(crate) exposure: Option<Exposure>,
+    pub(crate) exposure: Exposure,
     /// The certificates to warn of before they expire.
     pub(crate) tls: Option<Arc<Tls>>,
     /// The roles of the node, to warn of an upgrade that its master holds.
@@ -65,7 +64,8 @@ impl Access {
         let had_no_users =
             directory.as_ref().is_some_and(|it| it.env().disk().exists(&it.path().join(MARKER)));
         let (sender, rules) = watch::channel(None);
-        if had_no_users && !is_strict {
+        // Users may have been created since, also for a node with `--insecure`.
+        if had_no_users && !is_strict && !exposure.has_outside_clients() {
             tokio::spawn(assume_no_users_later(sender.clone()));
         }
 
@@ -73,7 +73,7 @@ impl Access {
             master.expect_followers();
         }
         let node = node.to_owned();
-        tokio::spawn(follow(client.clone(), node, directory, exposure.clone(), tls, roles, sender));
+        tokio::spawn(follow(client.clone(), node, directory, tls, roles, sender));
         Access::with(rules, is_strict, client, audit, exposure)
     }
 
@@ -82,7 +82,7 @@ impl Access {
         is_strict: bool,
         client: Client,
         audit: AuditMode,
-        exposure: Option<Exposure>,
+        exposure: Exposure,
     ) -> Arc<Access> {
         Arc::new(Access {
             rules,
@@ -103,7 +103,7 @@ impl Access {
             false,
             client,
             AuditMode::All,
-            None,
+            Exposure::default(),
         )
     }
 }
@@ -119,7 +119,6 @@ async fn follow(
     client: Client,
     node: String,
     directory: Option<Directory>,
-    exposure: Option<Exposure>,
     tls: Option<Arc<Tls>>,
     roles: Option<Arc<NodeHandler>>,
     rules: watch::Sender<Option<Arc<AccessRules>>>,
@@ -127,11 +126,7 @@ async fn follow(
     let mut warned = Vec::new();
     while !rules.is_closed() {
         let present = rules.borrow().clone();
-        let mut warnings = match (&exposure, &present) {
-            (Some(exposure), Some(rules)) => exposure.warnings(rules),
-            _ => Vec::new(),
-        };
-        warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
+        let mut warnings: Vec<_> = tls.iter().flat_map(|tls| tls.warnings()).collect();
         let master = roles.as_ref().and_then(|roles| roles.master.as_ref());
         if master.is_some_and(Master::holds_upgrade) {
             let rest = "open: nodes can go back, and new features wait for 'upgrade finish'";

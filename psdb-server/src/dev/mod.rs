@@ -14,9 +14,9 @@ use psdb::cluster::NodeRole;
 use psdb::transport::{BoxFuture, Hello, Message, NodeEntry, Transport};
 use psdb::{Address, Cluster};
 
-use crate::access::{Access, RulesSource};
+use crate::access::{Access, FirstUser, RulesSource};
 use crate::exit::ExitError;
-use crate::serve::{self, Callers, MessageRefusal, MessageTarget, Services, bind};
+use crate::serve::{self, Listeners, MessageRefusal, MessageTarget, Services};
 use crate::settings::{NodeSettings, ProcessRole};
 use crate::tls::Tls;
 use crate::{api, metrics, service_manager, signals};
@@ -29,11 +29,11 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
         return Err(ExitError::usage("this is not a dev cluster"));
     };
 
+    let first_user = settings.protection.first_user.as_deref().map(FirstUser::read).transpose()?;
     let stop = signals::listen()?;
     let stopping = stop.subscribe();
     let tls = Tls::start(settings.tls.as_ref(), &settings.node_id, &stopping).await?;
-    let clients = bind(&settings.listen).await?;
-    let scrapers = metrics::bind(settings).await?;
+    let Listeners { clients, scrapers, exposure, .. } = Listeners::bind(settings).await?;
     let address = settings.advertise.clone().map_or_else(|| serve::bound(&clients), Ok)?;
 
     let mut cluster = Cluster::builder().masters(masters).workers(workers).shards(shards);
@@ -68,10 +68,13 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
         directory: None,
         is_strict: settings.protection.needs_users,
         audit: settings.protection.audit,
-        exposure: settings.exposure(vec![(Callers::Clients, serve::bound(&clients)?)]),
+        exposure,
         tls: tls.clone(),
         roles: None,
     });
+    if let Some(first_user) = first_user {
+        tokio::spawn(first_user.create(access.clone(), cluster.client()));
+    }
     let api = api::Api::new(
         cluster.env().clone(),
         cluster.client(),

@@ -43,7 +43,7 @@ impl Served {
             inserted.expect("inserted");
         }
 
-        let clients = bind("127.0.0.1:0").await.expect("a port is free");
+        let clients = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = serve::bound(&clients).expect("it is bound");
         let target = Arc::new(InnerNodes::new(&cluster, &Address::from(address.as_str())).await);
         let (stop, stopping) = watch::channel(false);

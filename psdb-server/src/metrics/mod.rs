@@ -31,7 +31,6 @@ use tower::service_fn;
 
 use crate::exit::ExitError;
 use crate::serve::{self, AcceptedConnection, Callers, InFlightRequests, Services};
-use crate::settings::NodeSettings;
 use crate::signals::stopped;
 use crate::tls::{TlsCheck, with_tls};
 pub(crate) use requests::{RequestMetrics, name_of};
@@ -46,14 +45,6 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub(crate) struct NodeCounters {
     pub(crate) requests: Arc<RequestMetrics>,
     pub(crate) traffic: TrafficMetrics,
-}
-
-/// Binds the listener for metrics, if the settings have one.
-pub(crate) async fn bind(settings: &NodeSettings) -> Result<Option<TcpListener>, ExitError> {
-    match &settings.metrics_listen {
-        Some(address) => serve::bind(address).await.map(Some),
-        None => Ok(None),
-    }
 }
 
 /// The part of the ready line about this listener; empty without one.
@@ -92,7 +83,7 @@ pub(crate) fn start(
                 Some(refusal) => Some(refusal),
                 None => api
                     .access()
-                    .check_scrape(request.headers())
+                    .check_scrape(request.extensions().get(), request.headers())
                     .await
                     .err()
                     .map(|error| response(StatusCode::UNAUTHORIZED, format!("{error}\n"))),
@@ -102,7 +93,6 @@ pub(crate) fn start(
                 None => {
                     let uptime = Instant::now().elapsed_since(begun);
                     let mut sample = source.sample().await;
-                    sample.unprotected_ports = api.access().unprotected_ports();
                     sample.open_transactions = api.open_transactions();
                     sample.certificate_expiry = expiry;
                     sample.has_refused_certificate = has_refused_files;

@@ -158,8 +158,6 @@ pub(super) fn write(sample: &MetricsSample, counts: &NodeCounters, uptime: Durat
     let uptime = uptime.as_secs_f64();
     page.single("psdb_uptime_seconds", MetricKind::Gauge, "How long the node has served.", uptime);
 
-    let help = "How many ports of this process others can use without TLS or without a user.";
-    page.single("psdb_unprotected_ports", MetricKind::Gauge, help, sample.unprotected_ports);
     if let Some((expiry, renewal)) = sample.certificate_expiry {
         let help = "When the first certificate of this node or of its CAs expires.";
         page.single("psdb_certificate_expiry_timestamp_seconds", MetricKind::Gauge, help, expiry);

@@ -40,8 +40,6 @@ pub(super) struct MetricsSample {
     pub(super) space: Option<Space>,
     pub(super) cache_bytes: usize,
     pub(super) cache_budget_bytes: usize,
-    /// How many ports others can misuse.
-    pub(super) unprotected_ports: usize,
     /// When the first certificate expires, and when the first should be renewed, in seconds since
     /// 1970; `None` without TLS.
     pub(super) certificate_expiry: Option<(u64, u64)>,
@@ -144,7 +142,6 @@ impl MetricsSource {
             space,
             cache_bytes,
             cache_budget_bytes,
-            unprotected_ports: 0,
             certificate_expiry: None,
             has_refused_certificate: false,
         }

@@ -1,7 +1,7 @@
 //! One node: starts it, serves it, and closes it.
 //!
 //! ```text
-//! bind both listeners ─► open the directory and the log ─► start the role ─► serve ─► ready
+//! check and bind the ports ─► open the directory and the log ─► start the role ─► serve ─► ready
 //!     ... until a signal, or until storage fails ...
 //! stop accepting, drain ─► stop the role ─► seal the log ─► release the directory
 //! ```
@@ -41,7 +41,7 @@ use tokio::net::TcpListener;
 
 use crate::access::{Access, FirstUser, RulesSource, apply_password_reset};
 use crate::exit::ExitError;
-use crate::serve::{self, Callers, Services, bind};
+use crate::serve::{self, Listeners, Services};
 use crate::settings::{NodeSettings, ProcessRole};
 use crate::tls::Tls;
 use crate::{api, metrics, service_manager, signals};
@@ -64,9 +64,8 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
     if set.is_some() {
         signals::defer();
     }
-    let clients = bind(&settings.listen).await?;
-    let peers = bind(&settings.peer_listen).await?;
-    let scrapers = metrics::bind(settings).await?;
+    let Listeners { clients, peers, scrapers, exposure } = Listeners::bind(settings).await?;
+    let peers = peers.expect("a master or a worker has a port for peers");
 
     let node = Node::start(settings, &clients, &peers, tls.as_deref()).await?;
     // The listeners move into the server below, so their addresses are read here.
@@ -85,10 +84,7 @@ pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
         directory: Some(&node.directory),
         is_strict: settings.protection.needs_users,
         audit: settings.protection.audit,
-        exposure: settings.exposure(vec![
-            (Callers::Clients, serve::bound(&clients)?),
-            (Callers::Nodes, serve::bound(&peers)?),
-        ]),
+        exposure,
         tls: tls.clone(),
         roles: Some(node.handler.clone()),
     });

@@ -20,6 +20,7 @@ mod frames;
 mod gathering;
 mod grpc_services;
 mod incoming;
+mod listeners;
 mod pings;
 mod probes;
 mod protocols;
@@ -59,6 +60,7 @@ use crate::web::{HttpFrontEnd, OriginCheck, Sites};
 pub(crate) use connection::AcceptedConnection;
 pub(crate) use grpc_services::GrpcServices;
 pub(crate) use incoming::{Callers, incoming};
+pub(crate) use listeners::Listeners;
 pub(crate) use pings::pinging_server;
 use protocols::Protocols;
 pub(crate) use stalls::Usage;
@@ -103,12 +105,6 @@ pub(crate) struct Services {
 pub(crate) struct Serving {
     tasks: Vec<JoinHandle<()>>,
     under_way: InFlightRequests,
-}
-
-/// Binds a listener.
-pub(crate) async fn bind(address: &str) -> Result<TcpListener, ExitError> {
-    let bound = TcpListener::bind(address).await;
-    bound.map_err(|error| ExitError::io(format!("could not listen on {address}: {error}")))
 }
 
 /// The address of a listener.

@@ -114,8 +114,8 @@ struct Served {
 /// Serves an echo that says that its address is `peer`, or else the one of its listener.
 async fn serve(listen: &str, peer: Option<&str>) -> Served {
     let cluster = Cluster::memory().await.expect("an embedded database");
-    let peers = super::bind(listen).await.expect("the port is free");
-    let clients = super::bind("127.0.0.1:0").await.expect("a port is free");
+    let peers = TcpListener::bind(listen).await.expect("the port is free");
+    let clients = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = bound(&peers).expect("it is bound");
     let target = Arc::new(Echo {
         entry: entry("echo", peer.unwrap_or(&address)),

@@ -40,6 +40,11 @@ impl RemoteCaller {
         }
     }
 
+    /// Whether it has shown a valid certificate.
+    pub(crate) fn is_certified(&self) -> bool {
+        matches!(self.certificate, CallerCertificate::OfClient | CallerCertificate::OfNode(_))
+    }
+
     /// The node that its certificate names.
     pub(crate) fn node(&self) -> Option<&str> {
         match &self.certificate {

@@ -26,6 +26,8 @@ pub(crate) mod renew;
 mod replacement;
 
 pub(crate) use accept::with_tls;
+#[cfg(test)]
+pub(crate) use caller::CallerCertificate;
 pub(crate) use caller::RemoteCaller;
 pub(crate) use check::TlsCheck;
 pub(crate) use keys::{ListenCertificate, Tls, TlsSettings};

@@ -47,7 +47,7 @@ use crate::serve::GrpcServices;
 use crate::tls::{RemoteCaller, TlsCheck};
 use body::BodyBudget;
 use failure::HttpRefusal;
-pub(crate) use proxies::Proxies;
+pub(crate) use proxies::{Proxies, is_forwarded_from_outside};
 pub(crate) use routes::is_feed;
 use routes::{HttpRoute, ROUTES};
 pub(crate) use sites::Sites;

@@ -4,7 +4,8 @@
 //! its end, for as long as the one who has written an entry is believed.
 //!
 //! Invariant: the result only names the caller, in the audit log and in the count of wrong
-//! passwords. No forwarded header changes what a request may do.
+//! passwords. No forwarded header lets a request do more. It can only show that the request comes
+//! from another machine, and for that any sender is believed.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -31,9 +32,8 @@ impl Proxies {
     pub(super) fn caller(&self, mut address: SocketAddr, headers: &HeaderMap) -> SocketAddr {
         let lists = headers.get_all("x-forwarded-for").iter().rev();
         for entry in lists.flat_map(|list| list.as_bytes().rsplit(|byte| *byte == b',')) {
-            let entry = str::from_utf8(entry).unwrap_or_default().trim();
-            match entry.parse().or_else(|_| entry.parse().map(|ip| SocketAddr::new(ip, 0))) {
-                Ok(forwarded) if self.has(address.ip().to_canonical()) => address = forwarded,
+            match address_in(entry) {
+                Some(forwarded) if self.has(address.ip().to_canonical()) => address = forwarded,
                 _ => break,
             }
         }
@@ -47,6 +47,21 @@ impl Proxies {
             _ => false,
         })
     }
+}
+
+/// Whether a proxy says that a request has come from outside loopback, or may have.
+pub(crate) fn is_forwarded_from_outside(headers: &HeaderMap) -> bool {
+    let is_local = |entry: &[u8]| {
+        address_in(entry).is_some_and(|address| address.ip().to_canonical().is_loopback())
+    };
+    let lists = ["x-forwarded-for", "x-real-ip"].into_iter().flat_map(|it| headers.get_all(it));
+    let mut entries = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+    headers.contains_key(http::header::FORWARDED) || !entries.all(is_local)
+}
+
+fn address_in(entry: &[u8]) -> Option<SocketAddr> {
+    let entry = str::from_utf8(entry).ok()?.trim();
+    entry.parse().or_else(|_| entry.parse().map(|ip| SocketAddr::new(ip, 0))).ok()
 }
 
 fn network_in(text: &str) -> Option<(IpAddr, u32)> {

@@ -101,6 +101,7 @@ async fn user(cluster: &Processes, name: &str, rights: &[&str]) -> Client {
         rights: rights.iter().map(|right| Right::parse(right).expect("a right")).collect(),
     };
     let client = cluster.client(&["m1"]).await;
+    super::support::users::make_users_optional(&client).await;
     eventually("users can be created", TIMEOUT, || async {
         match client.change_access(create.clone()).await {
             Err(Error::UserExists { .. }) => Ok(()),

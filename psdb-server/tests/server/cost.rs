@@ -36,6 +36,7 @@ async fn secured(certificates: &Certificates) -> (Processes, Client) {
     let rights = ["admin", "cluster"].map(|right| Right::parse(right).expect("a right"));
     let password = hash_password("correct horse").expect("it is long enough");
     let user = AccessChange::CreateUser { name: "ada".into(), password, rights: rights.into() };
+    super::support::users::make_users_optional(&first).await;
     eventually("users can be created", Duration::from_mins(1), || {
         first.change_access(user.clone())
     })

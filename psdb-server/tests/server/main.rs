@@ -33,6 +33,7 @@
 //! - `idempotency_keys` proves that the key of a write is its user's own, also across an upgrade.
 //! - `tokens` proves that a token makes nothing that outlives it.
 //! - `audit` proves that the audit log has the true result of each stream.
+//! - `exposure` proves that no port outside loopback opens a cluster to everyone.
 //! - `securing` proves that a running cluster gets TLS and users while clients write.
 //! - `rolling_membership` proves that no document is lost while workers are replaced, either.
 //! - `partition` proves what happens when the network is cut.
@@ -69,6 +70,7 @@ mod descriptors;
 mod docs;
 mod document_limits;
 mod encryption;
+mod exposure;
 mod feeds;
 mod health;
 mod idempotency_keys;

@@ -11,7 +11,8 @@ use super::support::processes::{Processes, channel};
 
 async fn create_user(client: &Client) -> Result<(), Error> {
     let password = Hidden("a hash".to_owned());
-    let user = AccessChange::CreateUser { name: "ada".into(), password, rights: [].into() };
+    let rights = [psdb::protocol::Right::parse("cluster")?].into();
+    let user = AccessChange::CreateUser { name: "ada".into(), password, rights };
     client.change_access(user).await
 }
 

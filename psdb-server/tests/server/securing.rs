@@ -102,6 +102,7 @@ async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
     assert!(refused.to_string().contains("needs TLS"), "{refused}");
 
     // Users are created while everything is still allowed.
+    encrypted.change_access(AccessChange::Require(false)).await.expect("there are no users");
     let password = hash_password("correct horse").expect("it is long enough");
     let rights = ["admin", "cluster"].map(|right| Right::parse(right).expect("a right"));
     let user = AccessChange::CreateUser { name: "ada".into(), password, rights: rights.into() };

@@ -374,5 +374,7 @@ fn command(
 
     let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
     let program = [BINARY.to_owned(), role.to_owned()];
-    place.command.iter().cloned().chain(program).chain(flags).collect()
+    // Nodes in network namespaces have other addresses.
+    let insecure = (!place.clients.starts_with("127.")).then(|| "--insecure".to_owned());
+    place.command.iter().cloned().chain(program).chain(flags).chain(insecure).collect()
 }

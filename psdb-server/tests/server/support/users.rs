@@ -93,7 +93,18 @@ impl Served {
     }
 }
 
-/// Creates a user and returns a token for it.
+/// Lets a cluster without users go on serving requests without one, when it gets users.
+pub(crate) async fn make_users_optional(client: &Client) {
+    eventually("users are optional", Duration::from_secs(30), || async {
+        if client.access().await?.users.is_empty() {
+            client.change_access(AccessChange::Require(false)).await?;
+        }
+        Ok::<_, psdb::Error>(())
+    })
+    .await;
+}
+
+/// Creates a user and returns a token for it. The first one does not make users required.
 pub(crate) async fn create_user(client: &Client, name: &str, right: &str) -> String {
     let rights = (!right.is_empty()).then(|| Right::parse(right).expect("a right"));
     let create = || AccessChange::CreateUser {
@@ -101,7 +112,7 @@ pub(crate) async fn create_user(client: &Client, name: &str, right: &str) -> Str
         password: hash_password(PASSWORD).expect("it is long enough"),
         rights: rights.clone().into_iter().collect(),
     };
-    // The first change waits until the masters follow the rules that know users.
+    make_users_optional(client).await;
     eventually("users can be created", Duration::from_secs(30), || async {
         match client.change_access(create()).await {
             Err(psdb::Error::UserExists { .. }) => Ok(()),

@@ -2,6 +2,7 @@
 //!
 //! **See also:** `scripts/check-openapi`, and `tests/console` for the browser and the examples.
 
+mod anonymous;
 mod documents;
 mod feeds;
 mod guards;

@@ -86,7 +86,7 @@ async fn an_unknown_coding_is_refused_with_the_known_ones() {
 #[tokio::test]
 async fn only_a_named_proxy_says_who_has_called() {
     for (proxies, is_believed) in [("127.0.0.0/8", true), ("192.0.2.9", false)] {
-        let (web, node) = start(&["--audit", "all", "--http-proxies", proxies]).await;
+        let (web, node) = start(&["--audit", "all", "--http-proxies", proxies, "--insecure"]).await;
         let forwarded = "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Host: app.example";
         assert_eq!(web.send("GET DB", &[forwarded], "").await.status, 200);
         let foreign = web.send("GET DB", &[forwarded, "Origin: http://app.example"], "").await;
