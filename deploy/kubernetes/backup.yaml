@@ -29,10 +29,11 @@ spec:
               command: [sh, -ec]
               args:
                 - |
-                  psdb --masters "$MASTERS" backup "$BACKUP_DIRECTORY"
+                  psdb --masters "$MASTERS" backup "$BACKUP_DIRECTORY" $BACKUP_OPTIONS
                   psdb backup verify "$BACKUP_DIRECTORY"
                   psdb backup prune "$BACKUP_DIRECTORY" keep=7 older_than=30d --yes
               # BACKUP_DIRECTORY, the variables of S3, PSDB_USER, PSDB_PASSWORD and PSDB_BACKUP_KEY.
+              # An encrypted cluster needs that key, or BACKUP_OPTIONS=--plain-text.
               envFrom: [{ secretRef: { name: psdb-backup } }]
               env:
                 - name: NAMESPACE

@@ -7,12 +7,15 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { stopAll, withPage } from "../../psdb-server/tests/console/browser.js";
+import { request } from "../../psdb-server/tests/console/client.js";
 import {
+  PASSWORD,
   ROOT,
   run,
   scratch,
   start,
   startDevServer,
+  startSecuredCluster,
 } from "../../psdb-server/tests/console/programs.js";
 import { connect } from "../src/index.js";
 import { freeAddress, startNginx, stopProxies } from "./proxy.js";
@@ -81,6 +84,28 @@ test("with nginx's own Host, the console names the option that it needs", async 
     await page.goto(`${plain}/#/db/root`);
     await page.getByText("--http-origins").first().waitFor();
   });
+});
+
+test("as it stands, the proxy has TLS on both sides and serves only users", async () => {
+  const { workers, authority } = await startSecuredCluster();
+  const addresses = workers.map((it) => it.address);
+  const proxy = {
+    origin: await startNginx(addresses, undefined, join(scratch, "secured/w1")),
+    authority,
+  };
+  await assert.rejects(request(proxy, "GET", "databases"), /401/);
+  const login = await request(proxy, "POST", "login", { user: "admin", password: PASSWORD });
+  const session = await request({ ...proxy, token: JSON.parse(login).token }, "GET", "session");
+  assert.equal(JSON.parse(session).user, "admin");
+});
+
+test("a node on loopback without users refuses the proxy's callers from other machines", async () => {
+  // nginx takes the address of its caller from this header.
+  const remote = "set_real_ip_from 127.0.0.1; real_ip_header X-Caller;";
+  const proxy = await startNginx([node.address], (site) => remote + site);
+  const headers = { "X-Caller": "192.0.2.1", "X-Forwarded-For": "127.0.0.1" };
+  assert.equal((await fetch(`${proxy}/v1/databases`, { headers })).status, 401);
+  assert.equal((await fetch(`${proxy}/v1/databases`)).status, 200);
 });
 
 test("while no node answers, only server-sent events get the status 200", async () => {

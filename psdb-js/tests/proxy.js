@@ -17,12 +17,24 @@ export async function freeAddress() {
   return `127.0.0.1:${port}`;
 }
 
-/** Returns the origin of a proxy for these nodes. `change` edits its configuration. */
-export async function startNginx(nodes, change = (site) => site) {
+/**
+ * Returns the origin of a proxy for these nodes. `change` edits its configuration. `tls` is the
+ * directory of a node of `init`; without it neither side has TLS.
+ */
+export async function startNginx(nodes, change = (site) => site, tls = undefined) {
   const address = await freeAddress();
-  const site = readFileSync(join(ROOT, "deploy/nginx/psdb.conf"), "utf8")
+  const secured = readFileSync(join(ROOT, "deploy/nginx/psdb.conf"), "utf8")
     .replace(/(\s+server 10\.\S+)+/, nodes.map((node) => `\nserver ${node};`).join(""))
-    .replace("listen 8080", `listen ${address}`);
+    .replace("listen 443", `listen ${address}`);
+  const site = tls
+    ? secured
+        .replaceAll("/etc/nginx/psdb", tls)
+        .replace("fullchain.pem", "cert.pem")
+        .replace("privkey.pem", "key.pem")
+    : secured
+        .replace(/ ssl;/, ";")
+        .replace(/.*ssl_.*/g, "")
+        .replaceAll("https://", "http://");
   const folder = mkdtempSync(join(scratch, "nginx-"));
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
   writeFileSync(
@@ -44,7 +56,7 @@ export async function startNginx(nodes, change = (site) => site) {
     );
     child.on("error", reject).on("close", () => reject(new Error(log)));
   });
-  return `http://${address}`;
+  return `${tls ? "https" : "http"}://${address}`;
 }
 
 export function stopProxies() {
