@@ -50,12 +50,16 @@ export function usersView(signal) {
       !required &&
         notice("warning", "Users are not required", [
           "A client without a user may do everything. ",
-          h("code", {}, "psdb user require"),
+          users.length ? h("code", {}, "psdb user require on") : "The first user",
           " ends that.",
         ]),
       users.length
         ? users.map(card)
-        : emptyState("user", "No users yet", "Give the first one the permission cluster."),
+        : emptyState(
+            "user",
+            "No users yet",
+            "The first one needs the permission cluster. Everyone has to log in from then on.",
+          ),
     );
   }
 

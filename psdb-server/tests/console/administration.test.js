@@ -47,9 +47,28 @@ test("constraints are added, listed and dropped, and a refusal stays in its dial
     assert.equal(await page.locator("table").count(), 0);
   }));
 
+test("the first user has to administer, and then the console asks for a login", () =>
+  withPage(async ({ open, role, field, sees, press, enter, logIn }) => {
+    const fresh = await startDevServer(...SMALL);
+    await open(fresh, "users");
+    await press("New user");
+    await field("Name").fill("ada");
+    await field("Password").fill(PASSWORD);
+    await enter("Password again", PASSWORD);
+    await sees("user require off");
+
+    await role("combobox").selectOption("cluster");
+    await enter("Password again", PASSWORD);
+    await sees("Log in");
+    await assert.rejects(request(fresh, "GET", "databases"), /401/);
+    await logIn("ada");
+    await sees("1 user");
+  }));
+
 test("a user gets a password, permissions and a token, and loses them again", () =>
   withPage(async ({ page, open, role, field, sees, press, enter, closed }) => {
     const films = await createDatabase(server);
+    await request(server, "POST", "require_users", { required: false });
     await open(server, "users");
     await press("New user");
     await field("Name").fill("ada");
