@@ -44,6 +44,10 @@ impl Manual {
         let programs = Path::new(BINARY).parent().expect("it is in a directory").display();
         exports.push(format!("export PATH='{programs}':$PATH"));
         let directory = cluster.directory().to_owned();
+        // These clusters are on loopback, and have no certificates.
+        for node in ["m4", "m5", "w4", "w5"] {
+            std::fs::write(directory.join(format!("{node}.toml")), "").expect("writes");
+        }
         Manual { text, commands: commands.into(), exports, directory }
     }
 
