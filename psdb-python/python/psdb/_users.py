@@ -23,7 +23,11 @@ class Users:
         self._users = _native.Users(client)
 
     def create(self, name: str, password: str, rights: Iterable[str] = ()) -> None:
-        """Creates a user."""
+        """Creates a user.
+
+        The first one needs the right "cluster", and requests without a user are refused from then
+        on, unless `require(False)` was called before.
+        """
         return self._run(self._users.create(name, password, several(rights)), nothing)
 
     def list(self) -> builtins.list[UserInfo]:
