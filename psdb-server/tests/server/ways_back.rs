@@ -16,7 +16,6 @@ use super::support::users::{PASSWORD, create_user};
 
 /// The commands of a section of the manual, and the place where they run.
 struct Manual {
-    text: String,
     commands: VecDeque<String>,
     /// The lines that set variables.
     exports: Vec<String>,
@@ -48,7 +47,7 @@ impl Manual {
         for node in ["m4", "m5", "w4", "w5"] {
             std::fs::write(directory.join(format!("{node}.toml")), "").expect("writes");
         }
-        Manual { text, commands: commands.into(), exports, directory }
+        Manual { commands: commands.into(), exports, directory }
     }
 
     fn next(&mut self) -> String {
