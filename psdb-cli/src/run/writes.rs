@@ -4,9 +4,9 @@
 //! **See also:** [`confirm`](crate::shell::confirm), which asks before `delete_many` deletes all
 //! documents.
 
-use psdb::operations::{ChangedMany, Edit, Patch, QuerySpec, Returned, WriteSpec};
+use psdb::DocumentId;
+use psdb::operations::{ChangedMany, Edit, QuerySpec, Returned, WriteSpec};
 use psdb::protocol::SkippedDocuments;
-use psdb::{DocumentId, Value};
 
 use super::queries::skipped_fields;
 use super::suggestions::Doubt;
@@ -25,7 +25,6 @@ impl Runner {
             Edit::Delete => ("delete_doc", ""),
         };
         let (is_deletion, returned) = (spec.edit == Edit::Delete, spec.returned);
-        let operator_note = operator_note(&spec.edit);
         // A transaction raises a version only once, so there the version 1 does not mean "new".
         let may_create = spec.upsert
             && (self.transaction_state().is_none() || documents.get(id).await?.value.is_none());
@@ -50,9 +49,6 @@ impl Runner {
                 self.note_beside_json(&text);
             }
             self.output.document(command, document.map(|it| it.to_json()), fields)?;
-        }
-        if let Some(note) = operator_note {
-            self.output.note(&note);
         }
         Ok(())
     }
@@ -92,7 +88,6 @@ impl Runner {
             Edit::Delete => ("delete_many", "Deleted", "deleted"),
             _ => ("update_many", "Updated", "modified"),
         };
-        let operator_note = operator_note(&spec.edit);
         let ChangedMany { matched, changed, skipped } =
             self.documents()?.write_all(query, spec).await?;
 
@@ -100,9 +95,6 @@ impl Runner {
         let mut fields = vec![("matched", matched.into()), (field, changed.into())];
         fields.extend(skipped_fields(&skipped));
         self.output.answer(command, &text, fields)?;
-        if let Some(note) = operator_note {
-            self.output.note(&note);
-        }
         self.note_skipped(&skipped);
         // A change may have removed the last document that had a field.
         if changed == 0 {
@@ -110,15 +102,4 @@ impl Runner {
         }
         Ok(())
     }
-}
-
-/// Points to lambdas if a patch looks like one for MongoDB.
-fn operator_note(edit: &Edit) -> Option<String> {
-    let Edit::Update(Patch::Json(patch)) = edit else { return None };
-    let Ok(Value::Object(fields)) = Value::from_json(patch) else { return None };
-    let (name, _) = fields.iter().find(|(name, _)| name.starts_with('$') || name.contains('.'))?;
-    Some(format!(
-        "note: {name:?} was stored as the name of a field. To compute a value or to set one inside \
-         an object, use a lambda; see 'help update'"
-    ))
 }

@@ -229,13 +229,14 @@ fn an_index_on_a_constant_lambda_gets_a_warning() {
     }
 }
 
-/// A patch for MongoDB is stored as it is, and the shell names the form that works.
+/// A patch for MongoDB is refused, and the error has the lambda that works.
 #[test]
-fn operators_in_a_patch_get_a_note() {
-    for (patch, has_note) in [(r#"{"$inc": 1}"#, true), (r#"{"a.b": 1}"#, true), ("{}", false)] {
-        let script = format!("create a\nuse a\nreplace x {{}} upsert=true\nupdate x {patch}\n");
-        let ran = run(&["-o", "simple"], script);
-        assert_eq!((ran.code, ran.err.contains("use a lambda")), (0, has_note), "{}", ran.err);
+fn operators_in_a_patch_are_refused() {
+    for command in ["update x", "update_many 'lambda d: True'"] {
+        let start = "create a\nuse a\nreplace x {} upsert=true";
+        let ran =
+            run(&["-o", "simple"], format!("{start}\n{command} {{\"$inc\": {{\"n\": 2}}}}\n"));
+        assert!(ran.code == 2 && ran.err.contains("lambda d: {'n': d.get('n', 0) + 2}"), "{ran:?}");
     }
 }
 

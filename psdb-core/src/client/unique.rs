@@ -17,7 +17,7 @@ use super::transaction::{Editing, Transaction};
 use super::write::insert::NewDocument;
 use crate::codec::EncodedDocument;
 use crate::protocol::{Edit, Fields, IndexDefinition};
-use crate::query::{Bindings, id_of};
+use crate::query::{Bindings, check_names, id_of};
 use crate::shard::UniqueKey;
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, Value};
@@ -126,6 +126,8 @@ impl Database {
                             "it does not satisfy the condition of the index '{index}'"
                         )));
                     }
+                    // The same fields would be a patch if there were an owner.
+                    check_names(body, &EncodedDocument::from_value(&Value::Object(Vec::new()))?)?;
                     let new = [NewDocument::of_body(given.clone(), body)];
                     let inserted = transaction.insert(&database, &new, true).await?.pop();
                     return inserted.ok_or_else(|| Error::unexpected_response("the client"))?;

@@ -39,8 +39,6 @@ pub(crate) struct Editor {
     /// The level of the group, which decides the limits of a document.
     level: u32,
     now: Timestamp,
-    /// Whether given fields are stored under any name, as a plain update stores them.
-    allows_any_name: bool,
 }
 
 enum Action {
@@ -76,6 +74,13 @@ impl NewFields {
             NewFields::Computed(lambda) => computed_fields(lambda, document, meter),
         }
     }
+
+    /// The fields that an update sets in `document`.
+    fn patch_of(&self, document: &EncodedDocument, meter: &Meter) -> Result<EncodedDocument> {
+        let patch = self.of(document, meter)?;
+        check_names(&patch, document)?;
+        Ok(patch)
+    }
 }
 
 impl Editor {
@@ -92,12 +97,7 @@ impl Editor {
             Edit::Replace(fields) => Action::Replace(NewFields::new(fields, programs)?),
             Edit::Delete => Action::Delete,
         };
-        Ok(Editor { action, level, now, allows_any_name: false })
-    }
-
-    /// Stores given fields also under names such as `$inc` and `a.b`.
-    pub(crate) fn allowing_any_name(self) -> Editor {
-        Editor { allows_any_name: true, ..self }
+        Ok(Editor { action, level, now })
     }
 
     /// Plans a change of the document under an id, if it is as the caller requires.
@@ -138,7 +138,7 @@ impl Editor {
         let empty = EncodedDocument::from_value(&Value::Object(vec![own_id]))?;
         let body = match &self.action {
             Action::Update(fields, paths) => {
-                unset::without(self.patch(fields, &empty, meter)?, paths)?
+                unset::without(fields.patch_of(&empty, meter)?, paths)?
             }
             Action::Replace(fields) => fields.of(&empty, meter)?,
             Action::Delete => return Err(Error::DocumentNotFound { id: id.clone() }),
@@ -169,7 +169,7 @@ impl Editor {
                 return Ok(Planned { id, operation, version, old: Some(stored), new: None });
             }
             Action::Update(fields, paths) => {
-                let patch = self.patch(fields, &stored, meter)?;
+                let patch = fields.patch_of(&stored, meter)?;
                 if paths.is_empty() {
                     let new = stored.patched(&patch, &next);
                     let patch = patch.bytes().clone();
@@ -182,20 +182,6 @@ impl Editor {
         };
         check_next_version(self.level, &stored, &new)?;
         Ok(Planned { id, operation, version: next.version, old: Some(stored), new: Some(new) })
-    }
-
-    /// The fields that an update sets in `document`.
-    fn patch(
-        &self,
-        fields: &NewFields,
-        document: &EncodedDocument,
-        meter: &Meter,
-    ) -> Result<EncodedDocument> {
-        let patch = fields.of(document, meter)?;
-        if !(self.allows_any_name && matches!(fields, NewFields::Given(_))) {
-            check_names(&patch, document)?;
-        }
-        Ok(patch)
     }
 }
 

@@ -88,7 +88,7 @@ impl Core {
         let (level, now) = (replica.level(), self.env.now());
         let (source, stop, pages) = (view.clone(), running.stop(), replica.step_pages());
         let plan = move || {
-            let editor = Editor::new(&step.edit, &programs, level, now)?.allowing_any_name();
+            let editor = Editor::new(&step.edit, &programs, level, now)?;
             let filter = programs.compile(Purpose::Filter, &step.filter)?;
             StepPlan { filter, editor, meter: Meter::new(Some(stop)), pages }.make(&source, step)
         };

@@ -61,6 +61,7 @@ mod page_files;
 mod pages;
 mod parameters;
 mod partitions;
+mod patch_names;
 mod pipeline_model;
 mod pipeline_notes;
 mod pipeline_windows;

@@ -26,8 +26,6 @@ pub(crate) struct Editing {
     pub(crate) change: DocumentChange,
     pub(crate) bindings: Bindings,
     pub(crate) conditions: Vec<Expected>,
-    /// Whether given fields may have any name, as in a plain update.
-    pub(crate) allows_any_name: bool,
 }
 
 /// Documents with their ids.
@@ -38,7 +36,7 @@ impl Editing {
     pub(crate) fn of(id: DocumentId, edit: Edit, bindings: Bindings) -> Editing {
         let (target, returned) = (Target::Id(id), Returned::Nothing);
         let change = DocumentChange { target, edit, if_version: None, upsert: false, returned };
-        Editing { change, bindings, conditions: Vec::new(), allows_any_name: true }
+        Editing { change, bindings, conditions: Vec::new() }
     }
 
     /// An edit of all documents that a filter matches.
@@ -54,7 +52,7 @@ impl Editing {
     ) -> Editing {
         let (change, bindings, conditions) =
             (change.clone(), bindings.clone(), conditions.to_vec());
-        Editing { change, bindings, conditions, allows_any_name: false }
+        Editing { change, bindings, conditions }
     }
 }
 
@@ -277,10 +275,9 @@ impl Transaction {
         editing: Editing,
     ) -> Result<impl Fn(&DocumentId, Option<EncodedDocument>, &Meter) -> Result<Planned> + use<>>
     {
-        let Editing { change, bindings, conditions, allows_any_name } = editing;
+        let Editing { change, bindings, conditions } = editing;
         let programs = BoundPrograms::new(self.router().programs(), bindings);
         let editor = self.editor(&change.edit, &programs)?;
-        let editor = if allows_any_name { editor.allowing_any_name() } else { editor };
         Ok(move |id: &DocumentId, stored, meter: &Meter| {
             editor.plan((&change, &conditions), id, stored, meter)
         })

@@ -19,7 +19,7 @@ use crate::client::route::receipt::Updated;
 use crate::client::transaction::Editing;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
-use crate::query::{Arguments, Bindings};
+use crate::query::{Arguments, Bindings, is_operator_or_path};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
 
@@ -37,6 +37,20 @@ pub(crate) enum Change {
     Update(Result<Patch>),
     Replace(Result<Patch>),
     Delete,
+}
+
+impl Change {
+    /// Whether only the stored document tells what the change does, or that it is refused. An update
+    /// may set a name such as `a.b`, but not add it.
+    fn depends_on_document(&self) -> bool {
+        match self {
+            Change::Update(Ok(Patch::Lambda(_))) | Change::Replace(Ok(Patch::Lambda(_))) => true,
+            Change::Update(Ok(Patch::Fields(fields))) => {
+                fields.root().iter().any(|(name, _)| is_operator_or_path(name))
+            }
+            _ => false,
+        }
+    }
 }
 
 /// What the caller requires of the document.
@@ -194,11 +208,7 @@ impl WriteOne {
     #[inline(never)]
     fn run(self) -> BoxFuture<'static, Result<Updated>> {
         Box::pin(async move {
-            let is_lambda = matches!(
-                &self.change,
-                Change::Update(Ok(Patch::Lambda(_))) | Change::Replace(Ok(Patch::Lambda(_)))
-            );
-            if is_lambda || self.upsert || !self.unset.is_empty() {
+            if self.change.depends_on_document() || self.upsert || !self.unset.is_empty() {
                 return Ok(self.compute(Returned::Nothing).await?.1.updated);
             }
             let router = self.database.router();

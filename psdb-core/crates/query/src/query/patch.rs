@@ -1,8 +1,13 @@
-//! Lambdas as patches: what they may return, and what they return for a document.
+//! Lambdas as patches: what they return for a document, and which names a patch may add.
 
+use super::syntax::ast::Node;
+use super::syntax::printer::print_expression;
 use super::{EvalError, Meter, Program, id_of};
 use crate::codec::{EncodedDocument, RESERVED_FIELDS};
 use crate::types::{DocumentId, Error, Result, Value};
+
+/// How much of a name or a value an error repeats.
+const SHOWN_BYTES: usize = 60;
 
 /// The fields that a lambda has returned for `document`.
 ///
@@ -51,21 +56,65 @@ pub fn computed_fields(
     EncodedDocument::from_value(&Value::Object(kept))
 }
 
-/// Refuses names that are operators and paths in other databases. Here they would become names of
-/// fields.
+/// Whether a name is an operator or a path in other databases, such as `$inc` or `a.b`.
+#[doc(hidden)]
+pub fn is_operator_or_path(name: &str) -> bool {
+    name.starts_with('$') || name.contains('.')
+}
+
+/// Refuses a patch that would add an operator or a path to `old`, as the name of a field.
 #[doc(hidden)]
 pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument) -> Result<()> {
-    let is_new = |name: &&str| old.get(name).is_none();
-    let is_strange = |name: &&str| name.starts_with('$') || name.contains('.');
-    let names = fields.root().iter().map(|(name, _)| name);
-    match names.filter(is_strange).find(is_new) {
-        None => Ok(()),
-        Some(name) => Err(invalid(format!(
-            "{name:?} would be the name of a new field; compute a value with a lambda such as \
-             lambda d: {{'n': d['n'] + 1}}, and set a field inside another with \
-             lambda d: {{'a': {{**d['a'], 'b': 1}}}}"
-        ))),
-    }
+    let is_refused = |name: &str| is_operator_or_path(name) && old.get(name).is_none();
+    let Some((name, value)) = fields.root().iter().find(|(name, _)| is_refused(name)) else {
+        return Ok(());
+    };
+    let shown = &name[..name.floor_char_boundary(SHOWN_BYTES)];
+    let kind = if name.starts_with('$') { "operators" } else { "paths" };
+    Err(invalid(format!(
+        "{shown:?} would be the name of a new field, because a patch has no {kind}; write lambda \
+         d: {}, or use replace to store a field with this name",
+        meant_by(shown, &value.to_value()),
+    )))
+}
+
+/// The body of the lambda that does what an operator or a path does in MongoDB. Of several fields
+/// it has the first.
+fn meant_by(name: &str, value: &Value) -> String {
+    let (operator, path, value) = match value {
+        _ if !name.starts_with('$') => ("$set", name, value),
+        Value::Object(fields) if let Some((path, value)) = fields.first() => {
+            (name, &path[..path.floor_char_boundary(SHOWN_BYTES)], value)
+        }
+        _ => ("$inc", "n", &Value::Int(1)),
+    };
+    let value = Some(python_text(value)).filter(|text| text.len() <= SHOWN_BYTES);
+    let value = value.as_deref().unwrap_or("VALUE");
+
+    let mut keys: Vec<_> = path.split('.').map(|key| python_text(&key.into())).collect();
+    let last = keys.pop().unwrap_or_default();
+    let read = |keys: &[String]| keys.iter().fold("d".to_owned(), |of, key| format!("{of}[{key}]"));
+    let owner = read(&keys);
+    let computed = match operator {
+        "$set" => value.to_owned(),
+        "$inc" => format!("{owner}.get({last}, 0) + {value}"),
+        "$mul" => format!("{owner}.get({last}, 0) * {value}"),
+        "$min" | "$max" => format!("{}({owner}[{last}], {value})", &operator[1..]),
+        "$push" => format!("[*{owner}.get({last}, []), {value}]"),
+        "$pull" => format!("[x for x in {owner}[{last}] if x != {value}]"),
+        "$unset" => return format!("{{}} with the option unset={path}"),
+        _ => return format!("{{{last}: ...}} with the new value"),
+    };
+
+    // Each object on the path keeps its other fields.
+    let entry = (0..keys.len()).rev().fold(format!("{last}: {computed}"), |entry, at| {
+        format!("{}: {{**{}, {entry}}}", keys[at], read(&keys[..=at]))
+    });
+    format!("{{{entry}}}")
+}
+
+fn python_text(value: &Value) -> String {
+    print_expression(&Node::of_value(value))
 }
 
 fn invalid(reason: impl Into<String>) -> Error {
