@@ -2,52 +2,115 @@
 //!
 //! A condition is a read of its transaction, so it still holds at the commit. The lambda for one
 //! document runs on this node: as a query it would conflict with every document that it matches.
+//!
+//! Invariant: a document on which the lambda raises never makes a condition hold. It is not the
+//! required one, and it is not absent, unless another part of the lambda excludes it.
 
 use psdb::proto::v1;
-use psdb::query::{EvalError, Program};
+use psdb::query::{Arguments, BoundPrograms, EvalError, Lambda, Program, Programs, Purpose};
 use psdb::{Client, Document, DocumentId, Error, Outcome, Result};
 
 use super::{changes, parameters};
 
-/// What a search has found: a document that meets the condition, or why no document does.
-type Found = std::result::Result<DocumentId, String>;
+/// What a search has found.
+enum Found {
+    /// This document meets the condition.
+    Document(DocumentId),
+    /// No document does, for this reason.
+    Nothing(String),
+    /// The lambda has raised, with this text, on a document that may meet it.
+    Undecided(String),
+}
 
 /// What is there instead of what the condition requires; `None` if it holds.
 pub(super) async fn breach(client: &Client, condition: &v1::Condition) -> Result<Option<String>> {
+    let filter = |text: &String| parameters::bound(text, &condition.parameters);
+    let filter = condition.filter.as_ref().map(filter).transpose()?;
     let found = match &condition.id {
-        Some(id) => by_id(client, condition, id.as_str().into()).await?,
-        None => by_filter(client, condition).await?,
+        Some(id) => by_id(client, condition, id.as_str().into(), filter).await?,
+        None => by_filter(client, condition, filter).await?,
     };
     Ok(match (found, condition.absent) {
-        (Ok(id), true) => Some(format!("there is such a document, '{id}'")),
-        (Err(why), false) => Some(why),
-        (Ok(_), false) | (Err(_), true) => None,
+        (Found::Document(id), true) => Some(format!("there is such a document, '{id}'")),
+        (Found::Undecided(raised), true) => Some(format!(
+            "{raised}, which may be such a document; correct it, or let the lambda decide, as \
+             d.get('name') does for a missing field"
+        )),
+        (Found::Nothing(why) | Found::Undecided(why), false) => Some(why),
+        (Found::Document(_), false) | (Found::Nothing(_), true) => None,
     })
 }
 
-async fn by_id(client: &Client, condition: &v1::Condition, id: DocumentId) -> Result<Found> {
+async fn by_id(
+    client: &Client,
+    condition: &v1::Condition,
+    id: DocumentId,
+    filter: Option<Lambda>,
+) -> Result<Found> {
     // A mistake in the lambda is reported also when there is no document.
-    let compile = |filter: &String| {
-        parameters::bound(filter, &condition.parameters)?.compile_at(client.now())
-    };
-    let filter = condition.filter.as_ref().map(compile).transpose()?;
+    let program = filter.clone().map(|filter| compile(client, filter)).transpose()?;
     let created_at = condition.created_at.as_ref().map(|text| changes::time("created_at", text));
     let created_at = created_at.transpose()?;
 
     let Some(document) = client.database(&condition.database).get(&id).await? else {
-        return Ok(Err(Error::DocumentNotFound { id }.to_string()));
+        return Ok(Found::Nothing(Error::DocumentNotFound { id }.to_string()));
     };
     let actual = document.version();
     if let Some(expected) = condition.version.filter(|expected| *expected != actual) {
-        return Ok(Err(Error::VersionConflict { id, expected, actual }.to_string()));
+        return Ok(Found::Nothing(Error::VersionConflict { id, expected, actual }.to_string()));
     }
     if created_at.is_some_and(|expected| expected != document.created_at()) {
-        return Ok(Err(format!("document '{id}' was created at {}", document.created_at())));
+        let why = format!("document '{id}' was created at {}", document.created_at());
+        return Ok(Found::Nothing(why));
     }
-    match filter {
-        Some(filter) => matching(filter, document).await,
-        None => Ok(Ok(id)),
+
+    let Some((filter, program)) = filter.zip(program) else { return Ok(Found::Document(id)) };
+    match matching(program, document.clone()).await? {
+        undecided @ Found::Undecided(_) if condition.absent => {
+            match matching(compile(client, filter.not_false())?, document).await? {
+                excluded @ Found::Nothing(_) => Ok(excluded),
+                _ => Ok(undecided),
+            }
+        }
+        found => Ok(found),
     }
+}
+
+async fn by_filter(
+    client: &Client,
+    condition: &v1::Condition,
+    filter: Option<Lambda>,
+) -> Result<Found> {
+    let (Some(filter), None, None) = (filter, condition.version, &condition.created_at) else {
+        let reason = "a condition without an id needs a filter, and has no version or time".into();
+        return Err(Error::InvalidRequest { reason });
+    };
+    let wanted = if condition.absent { filter.clone().not_false() } else { filter.clone() };
+    let document = match client.database(&condition.database).find_one(wanted).await {
+        Ok(Some(document)) => document,
+        Ok(None) => return Ok(Found::Nothing("no document matches".into())),
+        // The column of a mistake has to be that in the caller's text.
+        Err(error @ Error::InvalidQuery { .. }) => return compile(client, filter).and(Err(error)),
+        Err(error) => return Err(error),
+    };
+
+    // The document decides the condition. Its lambda only runs again to tell why.
+    let id = document.id().clone();
+    if condition.absent
+        && let Ok(program) = compile(client, filter)
+        && let undecided @ Found::Undecided(_) = matching(program, document).await?
+    {
+        return Ok(undecided);
+    }
+    Ok(Found::Document(id))
+}
+
+/// Compiles a filter as a query does, which compares stored texts with times.
+fn compile(client: &Client, filter: Lambda) -> Result<Program> {
+    let (programs, mut arguments) = (Programs::default(), Arguments::default());
+    let mut text = arguments.take(Purpose::Filter, filter);
+    let bindings = arguments.check(&programs, [Some(&mut text), None, None], client.now())?;
+    BoundPrograms::new(&programs, bindings).compile(Purpose::Filter, &text)
 }
 
 /// Runs a filter on a document. That can take millions of steps, so it has a thread of its own.
@@ -59,22 +122,11 @@ async fn matching(filter: Program, document: Document) -> Result<Found> {
         outcome: Outcome::NotApplied,
     };
     match ran.map_err(stopped)? {
-        Ok(true) => Ok(Ok(id)),
-        Ok(false) => Ok(Err(format!("the lambda does not match document '{id}'"))),
+        Ok(true) => Ok(Found::Document(id)),
+        Ok(false) => Ok(Found::Nothing(format!("the lambda does not match document '{id}'"))),
         Err(EvalError::Raised(raised)) => {
-            Ok(Err(Error::LambdaRaised { id, raised: raised.to_string() }.to_string()))
+            Ok(Found::Undecided(Error::LambdaRaised { id, raised: raised.to_string() }.to_string()))
         }
         Err(EvalError::Limit(limit)) => Err(Error::QueryLimit { limit }),
     }
-}
-
-async fn by_filter(client: &Client, condition: &v1::Condition) -> Result<Found> {
-    let (Some(filter), None, None) = (&condition.filter, condition.version, &condition.created_at)
-    else {
-        let reason = "a condition without an id needs a filter, and has no version or time".into();
-        return Err(Error::InvalidRequest { reason });
-    };
-    let filter = parameters::bound(filter, &condition.parameters)?;
-    let found = client.database(&condition.database).find_one(filter).await?;
-    Ok(found.map(|found| found.id().clone()).ok_or_else(|| "no document matches".into()))
 }

@@ -340,7 +340,8 @@ async fn racing_batches_sell_what_there_is_and_name_their_failure() {
         (v1::Condition { id: Some("alien".into()), ..films() }, false),
         (v1::Condition { version: Some(6), ..ran() }, true),
         (v1::Condition { version: Some(5), ..ran() }, false),
-        (v1::Condition { filter: Some("lambda d: d['year']".into()), ..ran() }, false),
+        (v1::Condition { filter: Some("lambda d: d['left']".into()), ..ran() }, false),
+        (v1::Condition { filter: Some("lambda d: d._created_at <= now".into()), ..ran() }, true),
         (v1::Condition { filter: Some("lambda d: d['left'] == 0".into()), ..films() }, true),
         (v1::Condition { filter: is_left(), ..films() }, false),
     ]

@@ -3,6 +3,7 @@
 //! **See also:** `scripts/check-openapi`, and `tests/console` for the browser and the examples.
 
 mod anonymous;
+mod conditions;
 mod documents;
 mod feeds;
 mod guards;

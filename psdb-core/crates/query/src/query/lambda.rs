@@ -18,6 +18,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::bindings::{size_bytes, used_by};
+use super::eval::compiler::not_false::NOT_FALSE;
 use super::search::bm25::STATISTICS;
 use super::syntax::bind::{Copies, Room, bind};
 use super::syntax::explicit::{Role, explicit, with_new_name};
@@ -123,6 +124,15 @@ impl Lambda {
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Lambda {
         self.parameters.set(name, value);
         self
+    }
+
+    /// The filter that also matches the documents which this one cannot decide: a condition raises,
+    /// and the others do not exclude the document. It never raises. A text with a mistake stays.
+    #[doc(hidden)]
+    pub fn not_false(self) -> Lambda {
+        let Ok((parameter, body)) = parser::parse(&self.text) else { return self };
+        let text = format!("lambda {parameter}: {NOT_FALSE}({})", printer::print_expression(&body));
+        Lambda { text, ..self }
     }
 
     /// The text as it was given, without the values of the parameters.

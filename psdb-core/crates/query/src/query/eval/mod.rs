@@ -209,7 +209,21 @@ impl<'a> Context<'a> {
             Code::Set(items) => self.set_display(items, env),
             Code::Dict(entries) => self.dict_display(entries, env),
             Code::Comprehension(parts) => self.comprehension(parts, env),
+            Code::NotFalse(condition) => self.not_false(condition, env),
             _ => Ok(Object::None),
+        }
+    }
+
+    #[inline(never)]
+    fn not_false(&mut self, condition: &'a Code, env: &Env<'a>) -> Eval<Object<'a>> {
+        let depth = self.depth;
+        let value = self.eval(condition, env);
+        // An exception can leave a call before it has counted down.
+        self.depth = depth;
+        match value {
+            Ok(value) => Ok(Object::Bool(value.truthy())),
+            Err(EvalError::Raised(_)) => Ok(Object::Bool(true)),
+            Err(limit) => Err(limit),
         }
     }
 

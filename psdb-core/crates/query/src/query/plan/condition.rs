@@ -98,6 +98,8 @@ pub(crate) enum Shape {
     Words(WordsCondition),
     All(Vec<Shape>),
     Any(Vec<Shape>),
+    /// This test is true, or raises.
+    NotFalse(Box<Shape>),
 }
 
 /// How a field is tested with a value.
@@ -146,6 +148,9 @@ impl Shape {
             Code::Search(_) => indexed.and(WordsCondition::of(code)).map(Shape::Words),
             Code::And(operands) => Some(Shape::All(operands.iter().map(of).collect())),
             Code::Or(operands) => Some(Shape::Any(operands.iter().map(of).collect())),
+            Code::NotFalse(test) => {
+                Some(Shape::NotFalse(Box::new(Shape::of_fields(test, None, fields))))
+            }
             Code::Compare(first, rest) => {
                 let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, right)| right));
                 let pairs = lefts.zip(rest.iter()).map(|(left, (comparator, right))| {
@@ -233,6 +238,13 @@ impl Shape {
                 parts => all(parts.iter().map(|part| part.with(values))),
             },
             Shape::Any(parts) => any(parts.iter().map(|part| part.with(values))),
+            Shape::NotFalse(test) => match test.with(values)? {
+                KnownCondition { condition: Condition::Field(field), is_complete: true } => {
+                    let condition = Condition::Field(field.or_raising()?);
+                    Some(KnownCondition { condition, is_complete: false })
+                }
+                _ => None,
+            },
         }
     }
 }
@@ -302,6 +314,14 @@ fn any(operands: impl Iterator<Item = Option<KnownCondition>>) -> Option<KnownCo
 }
 
 impl FieldCondition {
+    /// The condition that this one is true or raises; `None` if it may raise on any value.
+    fn or_raising(self) -> Option<FieldCondition> {
+        let raising =
+            if self.never_raises { Spans::missing() } else { self.values.other_kinds()? };
+        let text = format!("{} or raises", self.text).into();
+        Some(FieldCondition { values: self.values.union(raising).inexact(), text, ..self })
+    }
+
     /// Changes the condition to "this one or `other`".
     fn or(&mut self, other: FieldCondition) {
         let values = std::mem::take(&mut self.values).union(other.values);

@@ -199,6 +199,19 @@ impl Spans {
         if low < high { Spans(vec![Span::between(low, high)]) } else { Spans::default() }
     }
 
+    /// The missing field, and all values of another kind than the test of this set is for: arrays if
+    /// it has elements, and else the one kind of its spans. `None` if there is no such kind, or if a
+    /// value of it may raise, as a text that is read as a time does.
+    pub(crate) fn other_kinds(&self) -> Option<Spans> {
+        let mut present = self.0.iter().filter(|span| span.low != [MISSING]).peekable();
+        let kind = if self.has_elements() { ARRAY } else { *present.peek()?.low.first()? };
+        let is_of_kind = |span: &Span| span.exact && span.high[..] <= [kind + 1][..];
+        (self.has_elements() || kind <= STRING && present.all(is_of_kind)).then(|| {
+            let above = Spans::non_empty(vec![kind + 1], vec![ELEMENT]);
+            Spans::union_of([Spans::missing(), Spans::non_empty(vec![NULL], vec![kind]), above])
+        })
+    }
+
     /// The same set, with no span exact.
     pub(crate) fn inexact(mut self) -> Spans {
         self.0.iter_mut().for_each(|span| span.exact = false);
