@@ -27,8 +27,7 @@ impl Embedded {
             for batch in texts.chunks(BATCH) {
                 let documents: Vec<serde_json::Value> =
                     batch.iter().map(|text| serde_json::from_str(text).expect("JSON")).collect();
-                let inserted = people.insert_many(&documents).await.expect("an answer");
-                assert!(inserted.iter().all(Result::is_ok), "every document is new");
+                people.insert_many(&documents).await.expect("inserts");
             }
 
             // Reopen the database. Otherwise the first question would also measure the writes that

@@ -1,10 +1,10 @@
 //! `Documents`: reads and writes of the documents of one database.
 
 use bytes::Bytes;
-use psdb::client::Inserted;
+use psdb::client::{InsertManyError, Inserted};
 use psdb::operations::QuerySpec;
 use psdb::query::PlanTree;
-use psdb::{Error, Value, operations};
+use psdb::{Value, operations};
 use pyo3::prelude::*;
 
 use crate::call::{Answer, Call};
@@ -51,9 +51,9 @@ impl Documents {
         }
         self.call(py, async move |it| {
             if atomic {
-                ids(it.insert_all_or_none(&texts).await?.into_iter().map(Ok).collect())
+                ids(Ok(it.insert_all_or_none(&texts).await?))
             } else {
-                ids(it.insert_each(&texts).await?)
+                ids(it.insert_each(&texts).await)
             }
         })
     }
@@ -79,7 +79,7 @@ impl Documents {
         }
         let has_any = !texts.is_empty();
         has_any
-            .then(|| self.call(py, async move |it| ids(it.insert_each(&texts).await?)))
+            .then(|| self.call(py, async move |it| ids(it.insert_each(&texts).await)))
             .transpose()
     }
 
@@ -270,20 +270,15 @@ async fn found(
 }
 
 /// The ids of inserted documents, or the first error with the result of each document.
-fn ids(results: Vec<psdb::Result<Inserted>>) -> Answer {
-    let changed = results.iter().filter(|result| result.is_ok()).count() as u64;
-    let first = results.iter().find_map(|result| result.as_ref().err()).cloned();
-    let each = |result: psdb::Result<Inserted>| match result {
-        Ok(inserted) => inserted.id.as_str().into(),
-        Err(error) => Reply::Exception(error.into()),
+fn ids(ended: Result<Vec<Inserted>, InsertManyError>) -> Answer {
+    let id = |inserted: Inserted| Reply::from(inserted.id.as_str());
+    let InsertManyError { error, results, .. } = match ended {
+        Ok(inserted) => return Ok(Reply::List(inserted.into_iter().map(id).collect())),
+        Err(failed) if failed.results.is_empty() => return Err(failed.error.into()),
+        Err(failed) => failed,
     };
-    let results = Reply::List(results.into_iter().map(each).collect());
-    let error = match first {
-        None => return Ok(results),
-        Some(error) if changed == 0 => error,
-        Some(error) => Error::PartlyDone { changed, cause: Box::new(error) },
-    };
-    Err(Failure::from(error).with("results", results))
+    let each = |result: psdb::Result<_>| result.map_or_else(|it| Reply::Exception(it.into()), id);
+    Err(Failure::from(error).with("results", Reply::List(results.into_iter().map(each).collect())))
 }
 
 /// The text of a plan, and the same as data.

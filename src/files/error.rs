@@ -1,10 +1,11 @@
-//! The reasons why an import or an export ends early.
+//! The reasons why an import or an export fails.
 
 use std::io;
 
 use crate::Error;
+use crate::types::counted;
 
-/// Why an import or an export has ended early.
+/// Why an import or an export has failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
@@ -32,6 +33,17 @@ pub enum FileError {
         /// As [`FailedDocument::line`](super::FailedDocument::line).
         line: u64,
         /// Why it was not stored.
+        error: Error,
+    },
+    /// The import has reached the end of its source, and some documents are not stored. All others
+    /// are. [`ImportEvent::Failed`](super::ImportEvent::Failed) has told of each.
+    #[error("{} failed, the first in line {line}: {error}", counted(*.failed, "documents"))]
+    Documents {
+        /// How many have failed.
+        failed: u64,
+        /// The line of the first, as [`FailedDocument::line`](super::FailedDocument::line).
+        line: u64,
+        /// Why the first was not stored.
         error: Error,
     },
     /// The database has refused a query, or to find or create a database or an index.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb_core::client::{Inserted, NamedRequest, Updated};
+use psdb_core::client::{InsertManyError, Inserted, NamedRequest, Updated};
 use psdb_core::codec::EncodedDocument;
 use psdb_core::{Database, Document, DocumentId, Error, Limits, Outcome, Result};
 
@@ -62,7 +62,11 @@ impl Documents {
 
     /// Inserts JSON objects. Each succeeds or fails by itself, also one that is not valid. Under a
     /// key, one without an `_id` gets the text of the key, a dash and its position.
-    pub async fn insert_each(&self, documents: &[Bytes]) -> Result<Vec<Result<Inserted>>> {
+    ///
+    /// # Errors
+    ///
+    /// If any document is not inserted. The error has the result of each.
+    pub async fn insert_each(&self, documents: &[Bytes]) -> Result<Vec<Inserted>, InsertManyError> {
         let mut mistakes = Vec::with_capacity(documents.len());
         let mut bodies = Vec::new();
         let mut have_ids = false;
@@ -82,7 +86,7 @@ impl Documents {
             Some(error) => Err(error),
             None => written.next().unwrap_or_else(|| Err(missing())),
         };
-        Ok(mistakes.into_iter().map(result).collect())
+        InsertManyError::check(mistakes.into_iter().map(result).collect())
     }
 
     /// As [`Documents::insert_each`], in one transaction. Fails with the first refusal.

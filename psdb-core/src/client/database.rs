@@ -24,6 +24,7 @@ use super::route::shard_write::WriteCall;
 use super::scope::Scope;
 use super::transaction::Transaction;
 use super::write::insert::NewDocument;
+use super::write::insert_error::InsertManyError;
 use super::write::one::{Change, WriteOne};
 use super::write::patch::Patch;
 use crate::codec::EncodedDocument;
@@ -207,24 +208,41 @@ impl<T: FromDocument> Database<T> {
 
     /// Inserts many documents; each succeeds or fails by itself, in the order given.
     ///
-    /// Prefer [`Database::insert_all`], unless you need the result of each document.
+    /// Prefer [`Database::insert_all`], unless you need the result of each document after a failure.
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidDocument`] or [`Error::ReservedField`] for the first document that is not
-    /// valid; nothing is inserted then. Later failures of single documents are in the answer.
+    /// If any document is not inserted. The error has the result of each. If one is not valid
+    /// ([`Error::InvalidDocument`], [`Error::ReservedField`]), nothing is sent, and it has no results.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").await?;
+    /// let documents = ["a", "a", "b"].map(|id| json!({"_id": id}));
+    /// let failed = users.insert_many(documents).await.unwrap_err();
+    /// assert!(failed.results.iter().map(Result::is_ok).eq([true, false, true]));
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub async fn insert_many<S: Serialize>(
         &self,
         documents: impl IntoIterator<Item = S>,
-    ) -> Result<Vec<Result<Inserted>>> {
+    ) -> Result<Vec<Inserted>, InsertManyError> {
         let encode = |document| EncodedDocument::from_serialize(&document)?.split_id();
         let encoded = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
-        self.insert_encoded(encoded).await
+        InsertManyError::check(self.insert_encoded(encoded).await?)
     }
 
     /// Inserts all of these documents, or returns an error.
     ///
-    /// Not all or nothing: the error [`Error::PartlyDone`] says how many were inserted before it.
+    /// Not all or nothing: the error [`Error::PartlyDone`] says how many were inserted.
     /// [`Database::insert_all_or_none`] is the atomic form.
     ///
     /// # Errors
@@ -251,12 +269,7 @@ impl<T: FromDocument> Database<T> {
         &self,
         documents: impl IntoIterator<Item = S>,
     ) -> Result<Vec<Inserted>> {
-        let results = self.insert_many(documents).await?;
-        let changed = results.iter().filter(|result| result.is_ok()).count() as u64;
-        results.into_iter().collect::<Result<_>>().map_err(|error| match changed {
-            0 => error,
-            changed => Error::PartlyDone { changed, cause: Box::new(error) },
-        })
+        Ok(self.insert_many(documents).await?)
     }
 
     /// Inserts all of these documents in one transaction, or none of them.
@@ -295,7 +308,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// # Errors
     ///
-    /// As [`Database::insert_many`]. In the answer, [`Error::DocumentExists`] when another document
+    /// As [`Database::insert_many`]. A result is [`Error::DocumentExists`] when another document
     /// has the `_id`.
     ///
     /// # Examples
@@ -312,9 +325,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// let documents: Vec<Document> = old.find_all().await?.try_collect().await?;
     /// let new = cluster.client().create_database("new").await?;
-    /// for result in new.restore_many(documents).await? {
-    ///     assert_eq!(result?.version, 2);
-    /// }
+    /// assert_eq!(new.restore_many(documents).await?[0].version, 2);
     /// assert_eq!(new.get(&id).await?, old.get(&id).await?);
     /// # Ok::<(), psdb_core::Error>(())
     /// # })?;
@@ -324,7 +335,7 @@ impl<T: FromDocument> Database<T> {
     pub async fn restore_many<S: Serialize>(
         &self,
         documents: impl IntoIterator<Item = S>,
-    ) -> Result<Vec<Result<Inserted>>> {
+    ) -> Result<Vec<Inserted>, InsertManyError> {
         let encode = |document| -> Result<_> {
             let document = EncodedDocument::from_serialize(&document)?;
             match document.to_stored()? {
@@ -333,7 +344,7 @@ impl<T: FromDocument> Database<T> {
             }
         };
         let encoded = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
-        self.restore_encoded(encoded).await
+        InsertManyError::check(self.restore_encoded(encoded).await?)
     }
 
     /// Stores encoded documents as [`Database::restore_many`] does. Each is a body, which is
@@ -556,6 +567,9 @@ impl<T: FromDocument> Database<T> {
     ///
     /// The lambda runs on the leader of the document's shard, on the newest version. If another
     /// write comes in between, it runs again. So no change is lost, and you need no loop.
+    ///
+    /// A patch has no operators and no paths. One that would add a name such as `$inc` or `a.b` is
+    /// refused with [`Error::InvalidDocument`]; [`Database::replace_one`] stores any name.
     ///
     /// # Examples
     ///

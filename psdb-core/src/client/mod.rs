@@ -84,6 +84,7 @@ pub use route::receipt::{Inserted, Updated};
 pub use snapshot::Snapshot;
 pub use transaction::{Transaction, TransactionOutcome};
 pub use write::claim::FindOneAnd;
+pub use write::insert_error::InsertManyError;
 pub use write::many::{DeletedMany, UpdatedMany};
 pub use write::one::{ReturningNew, ReturningOld, WriteOne};
 

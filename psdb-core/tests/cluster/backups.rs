@@ -76,9 +76,7 @@ async fn insert_large(cluster: &Cluster) {
     for batch in 0..10 {
         let text = "x".repeat(40_000);
         let large = (0..40).map(|n| json!({"_id": format!("{batch}-{n}"), "text": text}));
-        for inserted in notes.insert_many(large).await.expect("inserts") {
-            inserted.expect("inserts each");
-        }
+        notes.insert_many(large).await.expect("inserts each");
     }
 }
 

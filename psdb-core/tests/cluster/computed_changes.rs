@@ -75,9 +75,7 @@ async fn every_job_is_claimed_once() {
     let cluster = three_and_three(32).start().await.expect("starts");
     let jobs = cluster.client().create_database("jobs").shards(4).await.expect("creates");
     let all = (0..60).map(|n| json!({"_id": format!("job-{n:02}"), "at": n, "state": "new"}));
-    for inserted in jobs.insert_many(all).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    jobs.insert_many(all).await.expect("inserted");
 
     let tasks: Vec<_> = (0..8)
         .map(|worker| {
@@ -164,9 +162,7 @@ async fn many_documents_are_computed_once() {
     let cluster = three_and_three(35).start().await.expect("starts");
     let items = cluster.client().create_database("items").shards(4).await.expect("creates");
     let all = (0..500).map(|n| json!({"_id": format!("{n:03}"), "n": n}));
-    for inserted in items.insert_many(all).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    items.insert_many(all).await.expect("inserted");
     items.insert_one(&json!({"n": "text"})).await.expect("inserts");
 
     let other = cluster.new_client().database("items");

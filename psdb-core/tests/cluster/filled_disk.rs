@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use psdb_core::client::{Expiry, Retention};
+use psdb_core::client::{Expiry, InsertManyError, Retention};
 use psdb_core::cluster::invariants::check_trees;
 use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
 use psdb_core::{Cluster, Database, DocumentId, Error, Outcome, Timestamp};
@@ -181,7 +181,7 @@ impl Run {
             let numbers = self.next..self.next + BATCHES[refusals];
             self.next = numbers.end;
             let documents: Vec<Value> = numbers.clone().map(|n| self.document(n)).collect();
-            let results = self.notes().insert_many(documents).await;
+            let results = InsertManyError::results_of(self.notes().insert_many(documents).await);
             let results = results.unwrap_or_else(|error| vec![Err(error)]);
             let mut is_refused = false;
             for (n, result) in numbers.clone().zip(results) {

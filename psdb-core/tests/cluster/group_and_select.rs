@@ -39,9 +39,7 @@ async fn mixed(cluster: &Cluster, shards: u32, seed: u64) -> Database {
         document
     });
 
-    for inserted in mixed.insert_many(documents.collect::<Vec<_>>()).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    mixed.insert_many(documents.collect::<Vec<_>>()).await.expect("inserted");
     mixed
 }
 
@@ -255,9 +253,7 @@ async fn a_query_stops_when_no_client_waits_for_it() {
     let cluster = Cluster::open(directory.path()).await.expect("opens");
     let items = cluster.client().create_database("items").await.expect("creates");
     let all = (0..4_000).map(|n| json!({"n": n}));
-    for inserted in items.insert_many(all).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    items.insert_many(all).await.expect("inserted");
 
     // This query takes minutes unless it is stopped.
     let slow = "lambda d: sum(x * x for x in range(200000)) < d['n']";

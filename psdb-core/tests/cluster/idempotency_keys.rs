@@ -55,7 +55,7 @@ async fn write(call: &str, database: &Database, id: &str) -> Result<()> {
     let id = DocumentId::from(id);
     match call {
         "insert_one" => database.insert_one(&new).await.map(drop),
-        "insert_many" => database.insert_many([new]).await?.remove(0).map(drop),
+        "insert_many" => database.insert_all([new]).await.map(drop),
         "update_one" => database.update_one(&id, &patch).await.map(drop),
         "count_up" => database.update_one(&id, "lambda d: {'n': d['n'] + 1}").await.map(drop),
         "replace_one" => database.replace_one(&id, &patch).await.map(drop),
@@ -264,7 +264,9 @@ async fn no_batch_of_a_refused_insertion_is_stored() {
     let notes = writer(&cluster, 1, "load", false).database("notes");
     notes.insert_one(&json!({})).await.expect("inserts");
 
-    let results = notes.insert_many(vec![json!({"n": 1}); 2_500]).await.expect("answers");
+    let results =
+        notes.insert_many(vec![json!({"n": 1}); 2_500]).await.expect_err("is refused").results;
+    assert_eq!(results.len(), 2_500);
     assert!(results.iter().all(|result| matches!(result, Err(Error::InvalidRequest { .. }))));
     assert_eq!(notes.count_all().await.expect("counts").count, 1);
 }

@@ -100,8 +100,7 @@ async fn filled(cluster: &Cluster) -> Database {
         let documents = of_part.map(|n| {
             json!({"_id": format!("doc-{n:05}"), "n": n % 50, "tags": [n % 3, "x"], "at": {"x": n}})
         });
-        let inserted = notes.insert_many(documents).await.expect("inserts");
-        assert!(inserted.iter().all(Result::is_ok));
+        notes.insert_many(documents).await.expect("inserts");
     }
     notes
 }

@@ -14,8 +14,7 @@ use crate::{TIMEOUT, eventually, leading_master, restart_everything, three_and_t
 async fn filled(client: &Client, name: &str, documents: u32) -> Database {
     let database = client.create_database(name).shards(4).await.expect("creates");
     let document = |n: u32| json!({"_id": format!("d{n:04}"), "k": n % 7, "n": n});
-    let results = database.insert_many((0..documents).map(document)).await.expect("answers");
-    assert!(results.iter().all(Result::is_ok));
+    database.insert_many((0..documents).map(document)).await.expect("inserts");
     database
 }
 

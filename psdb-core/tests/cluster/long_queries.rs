@@ -27,9 +27,7 @@ async fn patient(seed: u64) -> (Cluster, Client, Database) {
     let notes = client.create_database("notes").await.expect("creates");
 
     let documents = (0..DOCUMENTS).map(|n| json!({"_id": format!("n{n:05}"), "n": n, "k": n % 7}));
-    for inserted in notes.insert_many(documents.collect::<Vec<_>>()).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    notes.insert_many(documents.collect::<Vec<_>>()).await.expect("inserted");
 
     cluster.settle(TIMEOUT).await.expect("settles");
     (cluster, client, notes)

@@ -34,7 +34,7 @@ async fn sides(count: u64) -> Sides {
     old.client().create_database("notes").await.expect("creates");
     let all =
         (0..count).map(|n| json!({"_id": user(n), "email": format!("{n}@a.org"), "visits": 0}));
-    assert!(users.insert_many(all).await.expect("inserts").iter().all(Result::is_ok));
+    users.insert_many(all).await.expect("inserts");
     let migration = old.client().migration_to(&new.client(), ADDRESS);
     Sides { old, new, users, migration }
 }

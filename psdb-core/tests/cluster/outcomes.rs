@@ -166,8 +166,7 @@ async fn one_on_each(cluster: &Cluster) -> BTreeMap<String, DocumentId> {
     let notes = cluster.client().create_database("notes").shards(8).await.expect("creates");
     let inserted = notes.insert_many((0..80).map(|n| json!({"n": n}))).await.expect("inserts");
     let shards = cluster.client().shards().await.expect("lists");
-    let on_worker = |inserted: psdb_core::Result<Inserted>| {
-        let inserted = inserted.expect("inserts");
+    let on_worker = |inserted: Inserted| {
         (shards[inserted.shard.0 as usize].replicas[0].to_string(), inserted.id)
     };
     inserted.into_iter().map(on_worker).collect()

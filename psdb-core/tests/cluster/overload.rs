@@ -153,9 +153,7 @@ async fn crowded(seed: u64, raft: RaftConfig, queries: QueryBounds) -> Cluster {
     let cluster = three_and_three(seed).shards(1).raft(raft).queries(queries);
     let cluster = cluster.start().await.expect("starts");
     let notes = cluster.client().create_database("notes").await.expect("creates");
-    for inserted in notes.insert_many((0..2_500).map(|n| json!({"n": n}))).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    notes.insert_many((0..2_500).map(|n| json!({"n": n}))).await.expect("inserted");
     cluster
 }
 

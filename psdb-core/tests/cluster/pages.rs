@@ -23,8 +23,7 @@ async fn filled(cluster: &Cluster) -> Database {
         json!({"_id": format!("d{n:03}"), "k": n % 2, "s": key})
     };
 
-    let results = database.insert_many((0..101).map(document)).await.expect("answers");
-    assert!(results.iter().all(Result::is_ok));
+    database.insert_many((0..101).map(document)).await.expect("inserts");
     database
 }
 

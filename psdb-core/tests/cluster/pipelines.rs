@@ -14,8 +14,7 @@ pub(crate) async fn numbers(client: &Client, name: &str, count: usize, pad: usiz
     let database = client.create_database(name).shards(2).await.expect("creates");
     let document =
         |n| json!({"_id": format!("{n:05}"), "n": n, "k": n % 3, "pad": "x".repeat(pad)});
-    let inserted = database.insert_many((0..count).map(document).collect::<Vec<_>>()).await;
-    assert!(inserted.expect("is sent").iter().all(Result::is_ok));
+    database.insert_many((0..count).map(document).collect::<Vec<_>>()).await.expect("inserts");
     database
 }
 

@@ -30,8 +30,7 @@ async fn a_new_database_is_placed_on_the_least_loaded_shards() {
     // Fill all databases but the third. The next database is placed on the shard of the third.
     for name in ["first", "second", "fourth"] {
         let documents = (0..50).map(|n| json!({"n": n, "text": "some text to weigh something"}));
-        let inserted = client.database(name).insert_many(documents).await.expect("inserts");
-        assert!(inserted.iter().all(Result::is_ok));
+        client.database(name).insert_many(documents).await.expect("inserts");
     }
     eventually(&cluster, "the loads by heartbeat", || async {
         let shards = client.shards().await.expect("answers");
@@ -59,7 +58,7 @@ async fn embedded_databases_share_the_first_shard() {
 
         let wide = client.create_database("wide").shards(4).await.expect("creates");
         let inserted = wide.insert_many((0..100).map(|n| json!({"n": n}))).await.expect("inserts");
-        let used = inserted.into_iter().map(|inserted| inserted.expect("inserts").shard);
+        let used = inserted.into_iter().map(|inserted| inserted.shard);
         assert_eq!(used.collect::<BTreeSet<_>>(), (0..4).map(ShardId).collect());
         cluster.close().await.expect("closes");
     }
@@ -75,7 +74,7 @@ async fn documents_are_spread_over_all_shards_of_their_database() {
 
     let mut per_shard = std::collections::BTreeMap::<ShardId, usize>::new();
     for inserted in inserted {
-        *per_shard.entry(inserted.expect("inserts").shard).or_default() += 1;
+        *per_shard.entry(inserted.shard).or_default() += 1;
     }
 
     assert_eq!(per_shard.len(), 4);

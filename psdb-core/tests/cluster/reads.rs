@@ -133,9 +133,7 @@ const DOCUMENTS: usize = 5_000;
 
 async fn fill(notes: &Database) {
     let documents = (0..DOCUMENTS).map(|n| json!({"_id": format!("n{n:05}"), "n": n, "k": n % 7}));
-    for inserted in notes.insert_many(documents.collect::<Vec<_>>()).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    notes.insert_many(documents.collect::<Vec<_>>()).await.expect("inserted");
 }
 
 /// Queries that any replica may answer return complete results over several pages, in order. A
@@ -310,9 +308,7 @@ async fn results_that_are_read_ahead_are_complete_and_in_order() {
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = Cluster::open(folder.path()).await.expect("opens");
     let notes = cluster.client().create_database("notes").await.expect("creates");
-    for inserted in notes.insert_many((0..10_000).map(|n| json!({"n": n}))).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    notes.insert_many((0..10_000).map(|n| json!({"n": n}))).await.expect("inserted");
 
     let all: Vec<Document> =
         notes.find_all().await.expect("begins").try_collect().await.expect("reads");
@@ -343,10 +339,8 @@ async fn a_leader_that_restarts_serves_no_stale_reads() {
         let mut written = 0;
         for _round in 0..4 {
             let batch = (0..40).map(|n| json!({ "n": n }));
-            for inserted in notes.insert_many(batch).await.expect("sent") {
-                inserted.expect("inserted");
-                written += 1;
-            }
+            notes.insert_many(batch).await.expect("inserted");
+            written += 40;
 
             restart_everything(&cluster).await;
             let counted = notes.count_all().await.expect("counted").count;

@@ -32,9 +32,7 @@ async fn use_every_feature(cluster: &Cluster) {
     let found = old.find_all().await.expect("finds");
     let documents: Vec<Document> = found.try_collect().await.expect("reads");
     let new = client.create_database("new").shards(4).await.expect("creates");
-    for restored in new.restore_many(documents).await.expect("answers") {
-        restored.expect("all nodes know restores");
-    }
+    new.restore_many(documents).await.expect("all nodes know restores");
 
     client.create_database("quoted").index("\"zip.code\"").await.expect("all nodes know quotes");
     let computed = new.create_index("lambda d: d['n'] + 1").background();

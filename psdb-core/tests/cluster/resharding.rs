@@ -39,7 +39,7 @@ async fn with_users(count: u64) -> (Cluster, Database) {
         cluster.client().create_database(USERS).shards(2).unique("email").await.expect("creates");
     let all = (0..count)
         .map(|n| json!({"_id": format!("u{n:05}"), "email": format!("{n}@a.org"), "visits": 0}));
-    assert!(users.insert_many(all).await.expect("inserts").iter().all(Result::is_ok));
+    users.insert_many(all).await.expect("inserts");
     (cluster, users)
 }
 

@@ -68,7 +68,8 @@ async fn every_write_is_judged_by_its_result() {
 
     // A patch need not have the field, and each document of a batch has its own result.
     assert_eq!(items.update_one(&lamp, &json!({"name": "Lamp"})).await.expect("holds").version, 2);
-    let batch = items.insert_many([&below, &json!({"stock": 0})]).await.expect("is sent");
+    let batch =
+        items.insert_many([&below, &json!({"stock": 0})]).await.expect_err("one breaks it").results;
     assert_eq!(batch.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, true]);
 
     restart_everything(&cluster).await;

@@ -50,9 +50,7 @@ async fn filled(cluster: &Cluster, shards: u32) -> Database {
     let events = creating.index("at").await.expect("creates");
     let documents = self::events().into_iter();
     let documents = documents.map(|e| json!({"_id": e.id, "at": e.text, "minute": e.minute}));
-    for inserted in events.insert_many(documents.collect::<Vec<_>>()).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    events.insert_many(documents.collect::<Vec<_>>()).await.expect("inserted");
     events
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use psdb_core::client::{Expiry, NamedRequest};
+use psdb_core::client::{Expiry, InsertManyError, NamedRequest};
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::env::{Env, SimDisk};
 use psdb_core::{Client, Cluster, Database, DocumentId, Error};
@@ -111,11 +111,11 @@ async fn many_documents_are_stored_as_single_ones_in_their_order() -> Result<(),
 
         let store = async |key: Option<NamedRequest>| {
             let all = key.map_or(all.clone(), |key| cluster.client().named(key).database("all"));
-            if restores {
+            InsertManyError::results_of(if restores {
                 all.restore_many(&documents).await
             } else {
                 all.insert_many(&documents).await
-            }
+            })
         };
         let key = |is_retry| NamedRequest::new(&format!("key-{round}"), is_retry).ok();
         let has_key = below(2) == 0;
@@ -174,13 +174,16 @@ async fn a_large_call_with_few_repeats_is_stored_in_its_order() -> Result<(), Er
         all.insert_one(&document(&stored)).await?;
         insert_into_model(&stored);
 
-        let results = all.insert_many(pairs.iter().map(document)).await?;
+        let results =
+            InsertManyError::results_of(all.insert_many(pairs.iter().map(document)).await)?;
         for (pair, result) in pairs.iter().zip(results) {
             let found = result.as_ref().ok().map(|it| it.version);
             assert_eq!(found, insert_into_model(pair).then_some(1), "{round} {pair:?} {result:?}");
         }
         assert_eq!(all.count_all().await?.count, ids.len() as u64, "round {round}");
-        let again = all.insert_many(values.iter().step_by(50).map(|x| json!({"x": x}))).await?;
+        let again = InsertManyError::results_of(
+            all.insert_many(values.iter().step_by(50).map(|x| json!({"x": x}))).await,
+        )?;
         assert!(again.iter().all(|it| matches!(it, Err(Error::UniqueViolation { .. }))));
         cluster.client().delete_database("all").await?;
     }
@@ -196,7 +199,7 @@ async fn values_are_equal_as_in_python_and_missing_ones_claim_nothing() {
         [json!(null), json!(null), json!(1), json!(1.0), json!("1"), json!([1]), json!([1.0])];
     let values = values.into_iter().chain(["a", "b", "a"].map(|end| json!(format!("{long}{end}"))));
     let documents = values.map(|email| json!({"email": email})).chain([json!({}), json!({})]);
-    let results = users.insert_many(documents).await.unwrap();
+    let results = users.insert_many(documents).await.unwrap_err().results;
     let refused: Vec<_> = (0..results.len()).filter(|at| results[*at].is_err()).collect();
     assert_eq!(refused, [3, 6, 9]);
     users.insert_json(r#"{"email": [{"a": 1, "b": 2}]}"#).await.unwrap();
@@ -208,7 +211,7 @@ async fn values_are_equal_as_in_python_and_missing_ones_claim_nothing() {
     index.unique().only_if("lambda d: d['sold']").await.unwrap();
     let seat = |row, seat, sold| json!({"row": row, "seat": seat, "sold": sold});
     let all = [seat(1, "a", true), seat(1, "A", false), seat(2, "a", true), seat(1, "A", true)];
-    let results = seats.insert_many(all).await.unwrap();
+    let results = seats.insert_many(all).await.unwrap_err().results;
     let owner = results[0].clone().unwrap().id;
     assert!(results[..3].iter().all(Result::is_ok));
     assert_eq!(seats.get_by("place", &(1, "A")).await.unwrap().unwrap().id(), &owner);
@@ -368,7 +371,7 @@ async fn a_retry_under_an_idempotency_key_gets_the_first_answer() {
         named("e").set_rule("r", "lambda d: d['email']").await.unwrap();
         let dropped = cluster.client().database("users").drop_rule("r").await;
         assert_eq!(dropped.is_ok(), !is_retry, "the retry does not set the rule again");
-        answers.push((inserted.unwrap(), updated, many, upserted));
+        answers.push((inserted.unwrap_err().results, updated, many, upserted));
     }
     assert_eq!(answers[0], answers[1]);
     let users = cluster.client().database("users");

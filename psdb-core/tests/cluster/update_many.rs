@@ -24,9 +24,7 @@ fn id(n: u64) -> DocumentId {
 async fn items(cluster: &Cluster, count: u64) -> Database {
     let items = cluster.client().create_database("items").shards(4).await.expect("creates");
     let all = (0..count).map(|n| json!({"_id": id(n).as_str(), "n": n}));
-    for inserted in items.insert_many(all).await.expect("sent") {
-        inserted.expect("inserted");
-    }
+    items.insert_many(all).await.expect("inserted");
     items
 }
 

@@ -215,8 +215,7 @@ pub(crate) async fn start(setting: &Setting) -> Vec<Task<()>> {
         document["still"] = json!(true);
         document
     });
-    let inserted = database.insert_many(still.collect::<Vec<_>>()).await.expect("inserts");
-    assert!(inserted.iter().all(Result::is_ok));
+    database.insert_many(still.collect::<Vec<_>>()).await.expect("inserts");
 
     let jobs = [Job::Write, Job::Write, Job::Write, Job::Index, Job::Ask];
     let clients = jobs.into_iter().map(|job| {

@@ -39,9 +39,7 @@ impl Served {
         let cluster = cluster.start().await.expect("starts");
         let items = cluster.client().create_database("items").shards(2).await.expect("creates");
         let documents = (0..DOCUMENTS).map(|n| serde_json::json!({"n": n}));
-        for inserted in items.insert_many(documents).await.expect("sent") {
-            inserted.expect("inserted");
-        }
+        items.insert_many(documents).await.expect("inserted");
 
         let clients = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = serve::bound(&clients).expect("it is bound");

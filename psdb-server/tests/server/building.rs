@@ -29,8 +29,10 @@ fn document(n: u64) -> serde_json::Value {
 /// Inserts the documents with these numbers.
 async fn fill(items: &Database, numbers: Range<u64>) {
     for first in numbers.step_by(DOCUMENTS_PER_REQUEST as usize) {
-        let results = items.insert_many((first..first + DOCUMENTS_PER_REQUEST).map(document)).await;
-        assert!(results.expect("it answers").iter().all(Result::is_ok));
+        items
+            .insert_many((first..first + DOCUMENTS_PER_REQUEST).map(document))
+            .await
+            .expect("inserts");
     }
 }
 

@@ -18,8 +18,7 @@ use super::support::processes::{Processes, channel};
 async fn items(cluster: &Processes) -> Client {
     let client = cluster.serving(&["m1"], |client| client.create_database("items").shards(2)).await;
     let document = |n: u32| serde_json::json!({"_id": format!("i{n:03}"), "k": n % 3, "n": n});
-    let results = client.database("items").insert_many((0..300).map(document)).await;
-    assert!(results.expect("it answers").iter().all(Result::is_ok));
+    client.database("items").insert_many((0..300).map(document)).await.expect("inserts");
     client
 }
 

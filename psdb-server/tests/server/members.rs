@@ -22,8 +22,7 @@ async fn workers_and_masters_come_and_go() {
         cluster.serving(&["m1", "m2", "m3"], |client| client.create_database("notes")).await;
     let notes = client.database("notes");
     let documents = (0..DOCUMENTS).map(|n| serde_json::json!({"_id": format!("n{n}"), "n": n}));
-    let results = notes.insert_many(documents).await.expect("it answers");
-    assert!(results.iter().all(Result::is_ok));
+    notes.insert_many(documents).await.expect("inserts");
 
     // Add a worker, and replace another one by it.
     cluster.add("w3").await;

@@ -20,8 +20,7 @@ async fn items() -> (Processes, DocumentServiceClient<Channel>) {
         .await;
     let items = client.database("items");
     let document = |n: u32| serde_json::json!({"_id": format!("i{n:02}"), "k": n % 3, "n": n});
-    let results = items.insert_many((0..30).map(document)).await.expect("it answers");
-    assert!(results.iter().all(Result::is_ok));
+    items.insert_many((0..30).map(document)).await.expect("inserts");
     items.insert_json("{\"_id\": \"bare\"}").await.expect("it is inserted");
     let documents = DocumentServiceClient::new(channel(&cluster.clients["w1"]).await);
     (cluster, documents)

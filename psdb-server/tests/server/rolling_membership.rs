@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use psdb::client::InsertManyError;
 use psdb::protocol::{WorkerInfo, WorkerStatus};
 use psdb::{Client, Document};
 use tokio::task::JoinHandle;
@@ -88,7 +89,8 @@ async fn write(
 
         let ids: Vec<String> = (0..10).map(|n| format!("{writer}-{batch}-{n}")).collect();
         let documents = ids.iter().map(|id| serde_json::json!({"_id": id, "writer": writer}));
-        let results = flow.insert_many(documents).await.expect("the database is there");
+        let results = InsertManyError::results_of(flow.insert_many(documents).await);
+        let results = results.expect("the database is there");
         for (id, result) in ids.into_iter().zip(results) {
             match result {
                 Ok(_) => acknowledged.push(id),

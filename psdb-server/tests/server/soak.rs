@@ -238,8 +238,7 @@ fn document(n: u64) -> serde_json::Value {
 async fn filled(client: &Client) -> Database {
     let items = client.database("items");
     for first in (0..DOCUMENTS).step_by(BATCH as usize) {
-        let results = items.insert_many((first..first + BATCH).map(document)).await;
-        assert!(results.expect("it answers").iter().all(Result::is_ok));
+        items.insert_many((first..first + BATCH).map(document)).await.expect("inserts");
     }
     items
 }

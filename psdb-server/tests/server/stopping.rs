@@ -109,8 +109,7 @@ impl Idle {
 async fn prepare(client: &psdb::Client) {
     let items = client.database("items");
     let document = |n| serde_json::json!({"n": n, "text": "x".repeat(DOCUMENT_BYTES)});
-    let results = items.insert_many((0..DOCUMENTS).map(document)).await.expect("it answers");
-    assert!(results.iter().all(Result::is_ok));
+    items.insert_many((0..DOCUMENTS).map(document)).await.expect("inserts");
     let lock = client.lock("held").ttl(Duration::from_hours(1));
     let _kept = lock.acquire().await.expect("it is free");
 }

@@ -1,8 +1,8 @@
 //! Stores the documents of a file, in batches.
 //!
 //! An error that concerns one document (not JSON, a duplicate id, a broken rule) is reported, and
-//! the import goes on, unless the caller wants it to stop there. After any other error (no leader,
-//! a full disk) the import stops, because all later documents would fail in the same way.
+//! the import goes on, unless the caller wants it to stop there. It fails at its end then. After any
+//! other error (no leader, a full disk) it stops, because all later documents would fail too.
 //!
 //! Invariant: batches are counted one after the other, so the acknowledged documents are always the
 //! first ones of the file, and `skip` leaves them out the next time. With `sort`, this counts in
@@ -66,7 +66,7 @@ const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// let mut options = ImportOptions::default();
 /// options.on_conflict = OnConflict::Skip;
 /// let mut wrong_lines = Vec::new();
-/// let summary = Import::from_reader(text.as_bytes())
+/// let error = Import::from_reader(text.as_bytes())
 ///     .options(options)
 ///     .on_event(|event| {
 ///         if let ImportEvent::Failed(document) = event {
@@ -74,7 +74,9 @@ const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 ///         }
 ///     })
 ///     .run(&client, Some("films"))
-///     .await?;
+///     .await
+///     .unwrap_err();
+/// let summary = error.summary;
 /// assert_eq!((summary.inserted, summary.kept, summary.failed), (1, 1, 1));
 /// assert_eq!(wrong_lines, [2]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -195,11 +197,11 @@ impl<'a> Import<'a> {
     /// Stores the documents in `database`, which must exist. A dump of MongoDB that names its
     /// collections needs none: each becomes a database, with its indexes.
     ///
-    /// Documents that fail by themselves are no error: check [`ImportSummary::failed`].
-    ///
     /// # Errors
     ///
-    /// The import has ended early. The error says why, what is stored, and how to resume.
+    /// [`FileError::Documents`] at the end, if documents have failed by themselves. Those that
+    /// [`OnConflict::Skip`] leaves out have not. With any other cause the import has ended early, and
+    /// the error says how to resume. Each error says what is stored.
     pub async fn run(
         self,
         client: &Client,
@@ -221,7 +223,8 @@ impl<'a> Import<'a> {
                 databases.note_unfinished(&mut report);
             }
             stored?;
-            stop.or(databases.finish(&mut report)).await
+            stop.or(databases.finish(&mut report)).await?;
+            report.check_complete()
         };
         let ended = work.await;
         report.end(ended, options)

@@ -85,7 +85,7 @@ pub struct ImportSummary {
     pub fields: Vec<FieldTypes>,
 }
 
-/// An import has ended early.
+/// An import has ended early, or has not stored all documents.
 ///
 /// ```
 /// use psdb::files::{Import, ImportOptions};
@@ -112,7 +112,7 @@ pub struct ImportSummary {
 #[error("{}{cause}{}", self.place(), self.advice())]
 #[non_exhaustive]
 pub struct ImportError {
-    /// Why it has ended.
+    /// Why it has failed.
     pub cause: FileError,
     /// The file that the cause is about, if the import has several.
     pub file: Option<PathBuf>,
@@ -144,6 +144,9 @@ impl ImportError {
         let (imported, uncertain) = (self.summary.imported(), self.uncertain);
         if imported + uncertain == 0 {
             return String::new();
+        }
+        if matches!(self.cause, FileError::Documents { .. }) {
+            return format!("; documents stored: {imported}");
         }
         let options = self.resume.to_arguments().join(" ");
         let advice = format!("; documents stored: {imported}; resume with the options [{options}]");
@@ -178,6 +181,7 @@ pub(super) struct ImportTally<'a> {
     passed: u64,
     /// Whether `done` is final, because the next run has to begin at a document that failed.
     has_ended: bool,
+    first_failed: Option<FailedDocument>,
 }
 
 impl<'a> ImportTally<'a> {
@@ -193,6 +197,7 @@ impl<'a> ImportTally<'a> {
             under_way: 0,
             passed: 0,
             has_ended: false,
+            first_failed: None,
         }
     }
 
@@ -289,7 +294,17 @@ impl<'a> ImportTally<'a> {
 
     fn fail(&mut self, document: FailedDocument) {
         self.summary.failed += 1;
+        self.first_failed.get_or_insert_with(|| document.clone());
         self.send(ImportEvent::Failed(document));
+    }
+
+    /// Fails if a document has failed.
+    pub(super) fn check_complete(&mut self) -> Result<(), FileError> {
+        let Some(FailedDocument { file, line, error, .. }) = self.first_failed.take() else {
+            return Ok(());
+        };
+        self.fatal_file = self.files.iter().position(|path| Some(path) == file.as_ref());
+        Err(FileError::Documents { failed: self.summary.failed, line, error })
     }
 
     /// The result of an import that ran with `options`.

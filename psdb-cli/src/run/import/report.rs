@@ -162,6 +162,9 @@ impl<'a> ImportFailures<'a> {
         self.output.clear_progress();
         let error = match ended {
             Ok(summary) => return self.summarize(&summary),
+            Err(ImportError { cause: FileError::Documents { .. }, summary, .. }) => {
+                return self.summarize(&summary);
+            }
             Err(error) => error,
         };
 

@@ -18,6 +18,7 @@ pub(super) mod change;
 pub(super) mod claim;
 pub(super) mod commits;
 pub(super) mod insert;
+pub(super) mod insert_error;
 mod key;
 pub(super) mod many;
 mod old_receipts;

@@ -100,7 +100,7 @@ async fn an_interrupted_index_is_named_by_the_status_and_by_a_restore() {
     let restored = target.client().database("users");
     assert_eq!(restored.constraints().await, Ok(ready));
     let all = ["a", "b", "a", "b"].map(|kind| json!({"k": 1, kind: true}));
-    let results = restored.insert_many(all).await.expect("is sent");
+    let results = restored.insert_many(all).await.expect_err("two are refused").results;
     assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, false]);
 
     among("c").await.expect("completes it");

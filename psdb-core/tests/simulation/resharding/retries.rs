@@ -126,8 +126,7 @@ impl Writes<'_> {
             2 => drop(database.insert_one(&new(write / 6)).await?),
             3 => drop(database.find_one_and_update("lambda d: 'is_book' in d", &add(ADD)).await?),
             4 => {
-                let results = database.insert_many((0..MANY).map(new)).await?;
-                results.into_iter().try_for_each(|inserted| inserted.map(drop))?;
+                database.insert_many((0..MANY).map(new)).await?;
             }
             _ => drop(database.insert_all((0..MANY).map(new)).await?),
         }

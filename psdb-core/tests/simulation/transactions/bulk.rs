@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
+use psdb_core::client::InsertManyError;
 use psdb_core::{Client, DocumentId, Error, Result, Transaction};
 use serde_json::json;
 
@@ -78,7 +79,8 @@ async fn load(stage: &Stage, client: &Client, records: &Records) -> Result<()> {
 
     let by: Vec<u64> = ids.iter().map(|_| stage.next_number()).collect();
     let document = |(id, by)| json!({"_id": id, "by": by, "text": "x".repeat(60)});
-    let results = client.database(DATABASE).insert_many(ids.iter().zip(&by).map(document)).await?;
+    let results = client.database(DATABASE).insert_many(ids.iter().zip(&by).map(document)).await;
+    let results = InsertManyError::results_of(results)?;
     for ((id, by), _) in ids.iter().zip(by).zip(&results).filter(|(_, result)| result.is_ok()) {
         records.acknowledge(id, by);
     }

@@ -109,7 +109,9 @@ pub(super) async fn change_only_at_the_version_required(client: &Client) {
 pub(super) async fn succeed_or_fail_each_by_itself(client: &Client) {
     let database = client.create_database("many").await.expect("the database is created");
     let documents = (0..500).map(|n| json!({"_id": format!("d{:03}", n % 490), "n": n}));
-    let results = database.insert_many(documents).await.expect("it answers");
+    let failure = database.insert_many(documents).await.expect_err("ten ids come twice");
+    assert!(matches!(failure.error, psdb::Error::PartlyDone { changed: 490, .. }), "{failure}");
+    let results = failure.results;
     assert_eq!(results.len(), 500);
 
     let failed: Vec<usize> =

@@ -20,8 +20,7 @@ pub(super) async fn give_all_documents_in_order_over_pages(client: &Client) {
     // More documents than a page can have, by number and by size.
     let filler = "x".repeat(2_000);
     let documents = (0..3_000).map(|n| json!({"_id": format!("{n:05}"), "n": n, "f": filler}));
-    let results = database.insert_many(documents).await.expect("it answers");
-    assert!(results.iter().all(Result::is_ok));
+    database.insert_many(documents).await.expect("inserts");
 
     let mut cursor = database.find_all().await.expect("it answers");
     let mut ids = Vec::new();
@@ -97,8 +96,7 @@ pub(super) async fn count_what_they_skip(client: &Client) {
 pub(super) async fn group_select_and_change_many(client: &Client) {
     let items = client.create_database("items").await.expect("the database is created");
     let documents = (0..60).map(|n| json!({"_id": format!("i{n:02}"), "k": n % 3, "n": n}));
-    let results = items.insert_many(documents).await.expect("it answers");
-    assert!(results.iter().all(Result::is_ok));
+    items.insert_many(documents).await.expect("inserts");
 
     let sums = items.group("lambda d: d['k']", Aggregate::Sum("lambda d: d['n']".into()));
     let sums: Vec<Group> =

@@ -36,6 +36,15 @@ async fn count(client: &Client) -> u64 {
     client.database("d").stats().await.expect("statistics").documents
 }
 
+/// The summary of an import that has reached its end. It fails if and only if documents have.
+fn at_end(ended: Result<ImportSummary, super::ImportError>) -> ImportSummary {
+    match ended {
+        Ok(summary) if summary.failed == 0 => summary,
+        Err(error) if matches!(error.cause, FileError::Documents { .. }) => *error.summary,
+        ended => panic!("{ended:?}"),
+    }
+}
+
 fn counts(summary: &ImportSummary) -> [u64; 4] {
     [summary.inserted, summary.changed, summary.kept, summary.failed]
 }
@@ -50,8 +59,10 @@ async fn failed_documents_are_reported_in_order_and_the_import_goes_on() {
             failed.push((it.line, matches!(it.error, Error::DocumentExists { .. }), it.is_fatal));
         }
     });
-    let summary = import.run(&client, Some("d")).await.expect("it reaches the end");
-    assert_eq!((counts(&summary), count(&client).await), ([2, 0, 0, 4], 2));
+    let error = import.run(&client, Some("d")).await.expect_err("four are not stored");
+    assert!(matches!(error.cause, FileError::Documents { failed: 4, line: 1, .. }), "{error}");
+    assert!(error.to_string().ends_with("; documents stored: 2"), "{error}");
+    assert_eq!((counts(&error.summary), count(&client).await), ([2, 0, 0, 4], 2));
     assert_eq!(failed, [(1, false, false), (4, false, false), (5, true, false), (7, false, false)]);
 }
 
@@ -128,7 +139,7 @@ async fn with_a_unique_index_the_lines_are_stored_in_their_order() -> Result<(),
 
         let text = lines.join("\n");
         let import = of(&text).options(ImportOptions { on_conflict, ..ImportOptions::default() });
-        let summary = import.run(&client, Some("d")).await.expect("it reaches the end");
+        let summary = at_end(import.run(&client, Some("d")).await);
         assert_eq!(counts(&summary), expected, "{on_conflict:?}\n{text}");
         let mut contents = Vec::new();
         for database in [&single, &imported] {
@@ -378,7 +389,7 @@ async fn batches_that_overlap_keep_the_order_of_the_source() {
         19_999 | 20_000 => Some(2),
         _ => None,
     };
-    let summary = of(&lines(50_000, id_of)).run(&client, Some("d")).await.expect("it ends");
+    let summary = at_end(of(&lines(50_000, id_of)).run(&client, Some("d")).await);
     assert_eq!(counts(&summary), [49_998, 0, 0, 2]);
     let expected = (0..50_000).filter(|n| id_of(*n).is_none()).chain([17_999, 19_999]);
     assert!(numbers(&client).await.into_iter().eq(expected));
@@ -426,4 +437,18 @@ async fn a_reader_that_finds_no_document_ends_with_its_import() {
     let dropped =
         tokio::time::timeout(std::time::Duration::from_secs(30), reads.wait_for(|()| false));
     assert!(dropped.await.is_ok(), "the thread still reads");
+}
+
+#[tokio::test]
+async fn a_merge_stores_any_name_as_an_insertion_does() {
+    let (_cluster, client) = cluster().await;
+    let text = "{\"_id\": \"a\", \"n\": 1, \"m\": 1}\n{\"_id\": \"a\", \"No.\": 7, \"n\": 2.0}";
+    let options = ImportOptions { on_conflict: OnConflict::Merge, ..ImportOptions::default() };
+    let summary = of(text).options(options).run(&client, Some("d")).await.expect("both are stored");
+    assert_eq!(counts(&summary), [1, 1, 0, 0]);
+    let stored = client.database("d").get(&"a".into()).await.expect("a read").expect("it exists");
+    assert!(
+        stored.to_json().contains(r#""n": 2.0, "m": 1, "No.": 7, "_version": 2"#),
+        "{stored:?}"
+    );
 }
