@@ -2,7 +2,7 @@
 
 import { documentsOf, follow } from "./feed.js";
 import { isComputed } from "./field.js";
-import { PsdbError, randomKey } from "./http.js";
+import { randomKey } from "./http.js";
 import { bind, checked, isLambda } from "./lambda.js";
 import { textField, textSearch, vectorSearch } from "./search.js";
 
@@ -99,7 +99,7 @@ export function database(connection, name) {
     },
     async insertEach(documents, options) {
       const { results } = await write("POST insert_many", { documents }, options);
-      return results.map((/** @type {any} */ it) => it.inserted?.id ?? new PsdbError(it.error));
+      return results.map((/** @type {any} */ it) => it.inserted.id);
     },
     async get(id, { signal } = {}) {
       const request = { method: "GET", path: `${base}/${documentRoute(id)}`, signal, reads: true };

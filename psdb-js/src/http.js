@@ -9,8 +9,9 @@ export class PsdbError extends Error {
   /**
    * @param {Failure} failure
    * @param {number} status
+   * @param {{ inserted?: { id: string }, error: Failure }[]} [results] of many insertions
    */
-  constructor(failure, status = 0) {
+  constructor(failure, status = 0, results = undefined) {
     super(failure.message);
     this.name = "PsdbError";
     this.reason = failure.reason ?? "NO_ANSWER";
@@ -21,6 +22,8 @@ export class PsdbError extends Error {
     this.column = failure.column;
     this.status = status;
     this.details = failure;
+    /** @type {Declared["results"]} */
+    this.results = results?.map((it) => it.inserted?.id ?? new PsdbError(it.error));
   }
 }
 
@@ -39,7 +42,7 @@ export async function send(url, request) {
   // The error of a proxy is not JSON.
   const { status } = response;
   const answer = await response.json().catch(() => null);
-  if (answer?.error?.message) throw new PsdbError(answer.error, status);
+  if (answer?.error?.message) throw new PsdbError(answer.error, status, answer.results);
   const retryable = status >= 500 || status === 408 || status === 429;
   throw new PsdbError({ message: `The server answered with status ${status}.`, retryable }, status);
 }

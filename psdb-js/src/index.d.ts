@@ -64,6 +64,8 @@ export class PsdbError extends Error {
   /** The status of HTTP, or 0. */
   readonly status: number;
   readonly details: Failure;
+  /** With the reason `DOCUMENTS_FAILED`, the id or the error of each document of `insertEach`. */
+  readonly results?: readonly (string | PsdbError)[];
 }
 
 /** The fields that PSDB sets. */
@@ -229,8 +231,11 @@ export interface Database<T> {
   insert(document: New<T>, options?: WriteOptions): Promise<string>;
   /** Inserts all documents or none, and returns their ids. */
   insertMany(documents: readonly New<T>[], options?: WriteOptions): Promise<string[]>;
-  /** Inserts each document by itself, and returns its id or its error. */
-  insertEach(documents: readonly New<T>[], options?: WriteOptions): Promise<(string | PsdbError)[]>;
+  /**
+   * Inserts each document by itself, and returns their ids. If some fail, the others are stored, and
+   * it throws an error that has the `results`.
+   */
+  insertEach(documents: readonly New<T>[], options?: WriteOptions): Promise<string[]>;
   get(id: string, options?: CallOptions): Promise<Stored<T> | null>;
   /** Sets fields, or those that a lambda computes from the document. Returns the new document. */
   update(
@@ -299,6 +304,7 @@ export type Step =
         filter?: Lambda;
         version?: number;
         created_at?: string;
+        /** A document on which the filter raises is not absent, unless the rest excludes it. */
         absent?: boolean;
         name?: string;
       };

@@ -135,8 +135,15 @@ test("conditions and batches hold", async () => {
   await assert.rejects(seats.insertMany([{ _id: "b" }, { _id: "a" }]), {
     reason: "DOCUMENT_EXISTS",
   });
-  const [first, second] = await seats.insertEach([{ _id: "b" }, { _id: "a" }]);
-  assert.deepEqual([first, second.reason], ["b", "DOCUMENT_EXISTS"]);
+  const failed = await seats.insertEach([{ _id: "b" }, { _id: "a" }]).catch((error) => error);
+  assert.deepEqual(
+    [failed.reason, failed.status, failed.retryable],
+    ["DOCUMENTS_FAILED", 409, false],
+  );
+  assert.deepEqual([failed.results[0], failed.results[1].reason], ["b", "DOCUMENT_EXISTS"]);
+  await assert.rejects(seats.updateMany(lambda`d: True`, { $inc: { n: 1 } }), {
+    reason: "INVALID_DOCUMENT",
+  });
   const steps = [
     { delete: { database: "seats", id: "b" } },
     { require: { database: "seats", id: "a", filter: lambda`d: ${"owner"} in d`, name: "taken" } },

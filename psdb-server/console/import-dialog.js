@@ -296,7 +296,7 @@ function outcome({ error, summary, documents }) {
   const totals = `${counts.map(([name, count]) => `${number(count)} ${name}`).join(", ")}.`;
   if (!error)
     return notice(
-      failed ? "warning" : "good",
+      "good",
       `Imported ${counted(inserted + changed, "document")}`,
       counts.length > 1 && totals,
     );

@@ -60,7 +60,7 @@ export async function upload(database, file, options, signal, onProgress) {
 
   request.open(
     "POST",
-    `${databasePath(database)}/import${queryString({ ...options, timeout: "24h" })}`,
+    `${databasePath(database)}/import${queryString({ ...options, timeout: "24h", progress: "true" })}`,
   );
   request.setRequestHeader("Content-Type", "application/octet-stream");
   request.setRequestHeader("Accept", "application/x-ndjson");

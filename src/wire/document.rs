@@ -60,38 +60,22 @@ pub fn with_results(results: Vec<v1::InsertDocumentsResult>) -> v1::InsertDocume
     v1::InsertDocumentsResponse { results, failed: failed as u64 }
 }
 
-/// Shortens an answer to [`ACCEPTED_BYTES`]: removes parts of all results, the least important part
-/// first. Each document still has a result, which is an insertion or an error.
+/// Shortens an answer without failures to [`ACCEPTED_BYTES`]: removes the receipts of all results,
+/// and then their ids.
 pub fn fit(answer: &mut v1::InsertDocumentsResponse) {
     use v1::insert_documents_result::Result as Outcome;
-    let steps: [fn(&mut Outcome); 4] = [
-        |result| {
-            if let Outcome::Inserted(inserted) = result {
-                inserted.receipt = None;
-            }
-        },
-        |result| {
-            if let Outcome::Inserted(inserted) = result {
-                inserted.id = String::new();
-            }
-        },
-        |result| {
-            if let Outcome::Error(error) = result {
-                error.message = String::new();
-            }
-        },
-        |result| {
-            if let Outcome::Error(error) = result {
-                *error = v1::DocumentError::default();
-            }
-        },
-    ];
+    let steps: [fn(&mut v1::InsertDocumentResponse); 2] =
+        [|inserted| inserted.receipt = None, |inserted| inserted.id = String::new()];
 
     for leave_out in steps {
         if answer.encoded_len() <= ACCEPTED_BYTES {
             return;
         }
-        answer.results.iter_mut().filter_map(|result| result.result.as_mut()).for_each(leave_out);
+        for result in &mut answer.results {
+            if let Some(Outcome::Inserted(inserted)) = &mut result.result {
+                leave_out(inserted);
+            }
+        }
     }
 }
 
@@ -131,40 +115,24 @@ mod tests {
         Outcome::Inserted(v1::InsertDocumentResponse { id, receipt, document: None })
     }
 
-    fn refused() -> Outcome {
-        Outcome::Error(from_error(&Error::DatabaseNotFound { name: "x".repeat(5_000) }))
-    }
-
-    /// An answer with `count` results after `fit`; the last result is an error.
-    fn fitted(count: usize, result: &Outcome) -> (v1::InsertDocumentsResponse, [Outcome; 2]) {
-        let results = std::iter::repeat_n(result.clone(), count - 1).chain([refused()]);
-        let results = results.map(|result| v1::InsertDocumentsResult { result: Some(result) });
-        let mut answer = with_results(results.collect());
+    /// The last result of an answer with `count` of them, after `fit`.
+    fn fitted(count: usize, result: &Outcome) -> Outcome {
+        let result = v1::InsertDocumentsResult { result: Some(result.clone()) };
+        let mut answer = with_results(vec![result; count]);
         fit(&mut answer);
         assert!(answer.encoded_len() <= ACCEPTED_BYTES, "{count}: {}", answer.encoded_len());
-        assert_eq!(answer.results.len(), count);
-        let told = |at: usize| answer.results[at].result.clone().expect("it is one of both");
-        let ends = [told(0), told(count - 1)];
-        (answer, ends)
+        answer.results.remove(count - 1).result.expect("each document has a result")
     }
 
     #[test]
     fn an_answer_loses_no_more_than_it_has_to() {
         let id = "0192f0c1-2345-7abc-8def-0123456789ab";
         let whole = inserted(id);
-        assert_eq!(fitted(70_000, &whole).1, [whole.clone(), refused()]);
+        assert_eq!(fitted(70_000, &whole), whole);
 
         let without_receipt = v1::InsertDocumentResponse { id: id.into(), ..Default::default() };
-        let (_, ends) = fitted(90_000, &whole);
-        assert_eq!(ends, [Outcome::Inserted(without_receipt), refused()]);
-
-        let (_, ends) = fitted(FITTING_RESULTS, &whole);
-        assert_eq!(ends, [Outcome::Inserted(v1::InsertDocumentResponse::default()), refused()]);
-
-        let (_, [first, _]) = fitted(20_000, &refused());
-        let Outcome::Error(error) = first else { panic!("{first:?}") };
-        assert_eq!((error.code.as_str(), error.message.as_str()), ("NOT_FOUND", ""));
-        let (_, ends) = fitted(FITTING_RESULTS, &refused());
-        assert_eq!(ends, [0; 2].map(|_| Outcome::Error(v1::DocumentError::default())));
+        assert_eq!(fitted(90_000, &whole), Outcome::Inserted(without_receipt));
+        let empty = Outcome::Inserted(v1::InsertDocumentResponse::default());
+        assert_eq!(fitted(FITTING_RESULTS, &whole), empty);
     }
 }

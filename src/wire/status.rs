@@ -16,6 +16,7 @@
 //!    that they lose the call or the connection. A text is sent up to three times, and each byte
 //!    that is not ASCII as three bytes. So long texts are cut in the middle: what failed is at the
 //!    beginning, and what to do is at the end.
+//! 3. A call that has done a part of its work has no code that clients or proxies retry.
 //!
 //! **Not supported:** localized messages.
 
@@ -98,6 +99,10 @@ fn with_details(error: &Error, field: Option<&str>, step: Option<usize>) -> Stat
             numbers.map(|(name, value)| (name, cut(&value))).collect();
         metadata.insert("outcome".to_owned(), error.outcome().as_str().to_owned());
         metadata.extend(step.map(|step| ("step".to_owned(), step.to_string())));
+        if let Error::PartlyDone { changed, cause } = error {
+            metadata.insert("changed".to_owned(), changed.to_string());
+            metadata.insert("cause".to_owned(), reason(cause).to_owned());
+        }
         details.set_error_info(reason(error), DOMAIN, metadata);
         if error.is_retryable() {
             details.set_retry_info(Some(RETRY_AFTER));
@@ -105,8 +110,22 @@ fn with_details(error: &Error, field: Option<&str>, step: Option<usize>) -> Stat
         if let Some((field, description)) = violation_in(error, field) {
             details.add_bad_request_violation(field, cut(&description));
         }
-        Status::with_error_details(grpc_code(error.code()), cut(&text), details)
+        Status::with_error_details(grpc_code(sent_code(error)), cut(&text), details)
     })
+}
+
+/// The code of an error in a status. A retry of a call that is partly done would repeat that part.
+fn sent_code(error: &Error) -> Code {
+    match error.code() {
+        // `Aborted` takes back the part, with its transaction.
+        code @ (Code::InvalidArgument
+        | Code::NotFound
+        | Code::AlreadyExists
+        | Code::PermissionDenied
+        | Code::Aborted) => code,
+        _ if matches!(error, Error::PartlyDone { .. }) => Code::FailedPrecondition,
+        code => code,
+    }
 }
 
 /// Shortens the status in the headers or trailers of an answer, if it is too long for clients. The
@@ -133,7 +152,7 @@ pub fn short(text: &str) -> Cow<'_, str> {
 
 /// Makes a status with texts that are short enough for its headers. `make` gets the longest size of
 /// a text in bytes.
-fn cut_to_fit(make: impl Fn(usize) -> Status) -> Status {
+pub(super) fn cut_to_fit(make: impl Fn(usize) -> Status) -> Status {
     let mut text_bytes = TEXT_BYTES;
     loop {
         let status = make(text_bytes);
@@ -153,7 +172,7 @@ fn bytes_of(headers: &HeaderMap) -> usize {
 }
 
 /// The text in at most `bytes` bytes: its beginning, [`CUT`], and its end.
-fn cut(text: &str, bytes: usize) -> Cow<'_, str> {
+pub(super) fn cut(text: &str, bytes: usize) -> Cow<'_, str> {
     if text.len() <= bytes {
         return Cow::Borrowed(text);
     }
@@ -320,7 +339,7 @@ fn id_as_value(id: &DocumentId) -> Value {
 
 /// A JSON array of the first items, in at most `bytes` bytes. A cut in the middle would leave no
 /// valid JSON.
-fn list_within(items: impl Iterator<Item = Value>, bytes: usize) -> String {
+pub(super) fn list_within(items: impl Iterator<Item = Value>, bytes: usize) -> String {
     let mut size = "[]".len();
     let fitting = items.map(|item| item.to_json()).take_while(|item| {
         size += item.len() + ",".len();
@@ -493,6 +512,23 @@ mod tests {
         let (rule, reason) = ("r".into(), "the lambda is false".into());
         let shown = examples_of(&Error::Violators { rule, count: 900, examples: ids, reason });
         assert_eq!(shown[9], "\u{e9}\"9");
+    }
+
+    #[test]
+    fn what_is_partly_done_is_not_retried_whatever_its_cause() {
+        let outcome = Outcome::NotApplied;
+        for cause in [
+            Error::Unavailable { what: "shard 3".into(), reason: "r".into(), outcome },
+            Error::DeadlineExceeded { what: "shard 3".into(), after: RETRY_AFTER, outcome },
+            Error::Overloaded { what: "w1".into(), waiting: 9, limit: 8 },
+            Error::Internal { reason: "r".into(), outcome },
+        ] {
+            let status = from_error(&Error::PartlyDone { changed: 7, cause: cause.clone().into() });
+            assert_eq!(status.code(), tonic::Code::FailedPrecondition);
+            assert!(status.get_details_retry_info().is_none());
+            let info = status.get_details_error_info().expect("it has an ErrorInfo");
+            assert_eq!([&info.metadata["changed"], &info.metadata["cause"]], ["7", reason(&cause)]);
+        }
     }
 
     #[test]

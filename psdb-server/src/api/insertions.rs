@@ -3,17 +3,23 @@
 //! The documents of one message are written together. The next message is read only when they are
 //! written, so HTTP/2 slows down a sender that is faster than the disks.
 //!
-//! Invariant: an answer of gRPC is short enough for clients that accept at most 4 MiB. If a client
-//! refused it, the client would not know that its documents are stored.
+//! Invariants:
+//! 1. An answer of gRPC is short enough for clients that accept at most 4 MiB. If a client refused
+//!    it, the client would not know that its documents are stored.
+//! 2. A failed document does not end the stream, but the call fails at its end.
 //!
 //! **Not supported:** a stream that is atomic as a whole, outside of a transaction. Documents stay
 //! if a later message fails.
 
+use std::sync::{Arc, OnceLock};
+
 use futures_util::stream::unfold;
-use psdb::client::Inserted;
+use prost::Message as _;
+use psdb::client::{InsertManyError, Inserted};
 use psdb::operations::Operation;
 use psdb::proto::v1;
 use psdb::wire::document::{self, FITTING_RESULTS};
+use psdb::wire::failed_documents::FailedDocuments;
 use psdb::wire::methods::{Target, Targeted as _};
 use psdb::wire::status::from_error_in;
 use psdb::{Error, Outcome, Result};
@@ -28,9 +34,12 @@ use super::streams::MessageStream;
 /// of them are errors.
 const ANSWER_RESULTS: usize = 1_000;
 
-/// Marks a request whose caller accepts an answer of any length.
-#[derive(Clone, Copy)]
-pub(crate) struct WholeAnswer;
+/// Marks a request whose caller is in this process, and accepts an answer of any length.
+#[derive(Clone, Default)]
+pub(crate) struct WholeAnswer {
+    /// The encoded answer of a call whose documents have failed. Its status has no room for it.
+    pub(crate) of_failure: Arc<OnceLock<Vec<u8>>>,
+}
 
 /// A stream of documents to insert, message by message.
 pub(super) struct Insertions {
@@ -43,9 +52,8 @@ pub(super) struct Insertions {
     transaction: Option<String>,
     /// How many documents were inserted until now.
     inserted: u64,
-    /// Whether the outcome of at least one further document is unknown.
-    has_unknown: bool,
-    is_answer_whole: bool,
+    failed: FailedDocuments,
+    whole_answer: Option<WholeAnswer>,
 }
 
 impl Insertions {
@@ -59,12 +67,12 @@ impl Insertions {
         Insertions {
             api: api.clone(),
             permit,
-            is_answer_whole: request.extensions().get::<WholeAnswer>().is_some(),
+            whole_answer: request.extensions().get().cloned(),
             requests: request.into_inner(),
             database: String::new(),
             transaction: None,
             inserted: 0,
-            has_unknown: false,
+            failed: FailedDocuments::by_position(),
         }
     }
 
@@ -75,7 +83,13 @@ impl Insertions {
             all.extend(results);
         }
         let mut answer = document::with_results(all);
-        if !self.is_answer_whole {
+        if let Some(status) = self.failed.status(self.inserted) {
+            if let Some(whole) = &self.whole_answer {
+                whole.of_failure.get_or_init(|| answer.encode_to_vec());
+            }
+            return Err(status);
+        }
+        if self.whole_answer.is_none() {
             document::fit(&mut answer);
         }
         Ok(answer)
@@ -89,7 +103,7 @@ impl Insertions {
             while results.len() == 0 {
                 match stream.next(usize::MAX).await {
                     Ok(Some(next)) => results = next.into_iter(),
-                    Ok(None) => return None,
+                    Ok(None) => return Some((Err(stream.failed.status(stream.inserted)?), None)),
                     Err(status) => return Some((Err(status), None)),
                 }
             }
@@ -130,7 +144,7 @@ impl Insertions {
         for result in &written {
             match result {
                 Ok(_) => self.inserted += 1,
-                Err(error) => self.has_unknown |= error.outcome() == Outcome::Unknown,
+                Err(error) => self.failed.add(self.inserted + self.failed.count(), error),
             }
         }
         Ok(Some(written.iter().map(document::from_result).collect()))
@@ -156,14 +170,14 @@ impl Insertions {
             let inserted = documents.insert_all_or_none(&request.documents).await;
             inserted.map(|inserted| inserted.into_iter().map(Ok).collect())
         } else {
-            documents.insert_each(&request.documents).await
+            InsertManyError::results_of(documents.insert_each(&request.documents).await)
         })
     }
 
     /// The error when the rest of the stream is not written. The documents before it stay.
     fn cut_short(&self, cause: Error, field: Option<&str>) -> Status {
         let changed = self.inserted;
-        if changed == 0 && !self.has_unknown {
+        if self.failed.outcome(changed) == Outcome::NotApplied {
             return from_error_in(&cause, field);
         }
         from_error_in(&Error::PartlyDone { changed, cause: Box::new(cause) }, field)

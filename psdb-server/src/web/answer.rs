@@ -2,7 +2,8 @@
 //!
 //! The status is sent with the first results. So a request that fails before them has the status
 //! of its error, and a short answer leaves in one piece. Further results are read only when the
-//! caller has taken those before.
+//! caller has taken those before. An import answers at its end, so that its status tells whether
+//! all documents are stored, unless the caller asks for its progress.
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -46,12 +47,17 @@ pub(super) async fn translate(
         (_, Operation::Watch) => Ok(feed::answer(&asked, messages)),
         (_, Operation::Export) => file::answer(&asked, messages).await,
         _ if !asked.route.method.streams => single(&asked, messages).await,
+        (_, Operation::Import) if !asked.wants_progress => gathered(&asked, messages).await,
         _ if asked.wants_object => gathered(&asked, messages).await,
         _ => Ok(Lines::new(asked.route, messages).answer(&asked).await),
     };
 
     let mut answer = answer.unwrap_or_else(|status| {
-        let mut answer = failure::answer(&status, b"");
+        let mut results = Vec::new();
+        if let Some(encoded) = asked.whole_answer.as_ref().and_then(|it| it.of_failure.get()) {
+            to_json::members(&asked.route.method.response, encoded, |_| true, &mut results);
+        }
+        let mut answer = failure::answer(&status, &results);
         if asked.conditions.explain(&status::reason_of(&status).unwrap_or_default()) {
             *answer.status_mut() = StatusCode::PRECONDITION_FAILED;
         }
@@ -185,14 +191,20 @@ fn object(message: &MessageSchema, encoded: &[u8]) -> Response {
     typed(JSON, body)
 }
 
-/// All messages as one object. Encoded messages merge when they are joined.
+/// All messages in one piece. Encoded messages merge when they are joined.
 async fn gathered(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Response, Status> {
     let response = &asked.route.method.response;
     let mut all = Vec::from(messages.next().await?.unwrap_or_default());
     loop {
         let message = match messages.next().await {
             Ok(Some(message)) => message,
-            Ok(None) => return Ok(object(response, &all)),
+            Ok(None) if asked.wants_object => return Ok(object(response, &all)),
+            Ok(None) => {
+                let mut lines = Vec::new();
+                to_json::lines(response, &all, &mut lines);
+                end_lines(response, &all, None, &mut lines);
+                return Ok(typed(NDJSON, lines));
+            }
             Err(status) => return Ok(ended_early(asked.route, &status, &all)),
         };
 
@@ -229,6 +241,13 @@ fn ended_early(route: &HttpRoute, status: &Status, encoded: &[u8]) -> Response {
         to_json::members(&route.method.response, encoded, |_| true, &mut report);
     }
     failure::answer(status, &report)
+}
+
+/// Appends the last line of a stream, with the fields of its `latest` message that are no lists.
+fn end_lines(response: &MessageSchema, latest: &[u8], failure: Option<&Status>, out: &mut Vec<u8>) {
+    let mut totals = Vec::with_capacity(128);
+    to_json::members(response, latest, |field| !field.is_list, &mut totals);
+    last_line(failure, &totals, out);
 }
 
 /// The lines of a stream.
@@ -279,9 +298,7 @@ impl Lines {
                     self.latest = message;
                 }
                 Some(end) => {
-                    let mut totals = Vec::with_capacity(128);
-                    to_json::members(response, &self.latest, |field| !field.is_list, &mut totals);
-                    last_line(end.as_ref().err(), &totals, &mut part);
+                    end_lines(response, &self.latest, end.as_ref().err(), &mut part);
                     self.end = Some(end.map(drop));
                 }
             }

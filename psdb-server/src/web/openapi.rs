@@ -110,6 +110,11 @@ impl Schemas {
         for (_, place, name, text) in texts.into_iter().filter(|(applies, ..)| *applies) {
             all.push(json!({"name": name, "in": place, "description": text, "schema": {"type": "string"}}));
         }
+        if route.operation == Operation::Import {
+            let text = "Sends lines while the import runs. The status may then be 200 before it \
+                        fails, and only the last line tells.";
+            all.push(json!({"name": "progress", "in": "query", "description": text, "schema": {"type": "boolean"}}));
+        }
         if route.method.streams && !is_feed && route.operation != Operation::Export {
             // Generated clients read one object, and would send no such header by themselves.
             let schema = json!({"type": "string", "default": JSON});
@@ -180,6 +185,15 @@ impl Schemas {
             let content = json!({JSON: {"schema": reference("Failure")}});
             responses[codes] =
                 json!({"description": "The request has failed.", "content": content});
+        }
+        if matches!(route.operation, Operation::InsertMany | Operation::Import) {
+            let mut schema = failure();
+            if let Value::Object(results) = self.object(response, Side::Answer)["properties"].take()
+            {
+                results.into_iter().for_each(|(name, field)| schema["properties"][name] = field);
+            }
+            let text = "The request has failed. If it has tried documents, it has their results.";
+            responses["4XX"] = json!({"description": text, "content": {JSON: {"schema": schema}}});
         }
         responses
     }

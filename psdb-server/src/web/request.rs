@@ -60,6 +60,10 @@ pub(super) struct HttpCall {
     pub(super) conditions: Preconditions,
     /// Whether the caller wants one object instead of lines.
     pub(super) wants_object: bool,
+    /// Whether the caller wants the lines of an import before its status is known.
+    pub(super) wants_progress: bool,
+    /// Only an insertion of many documents has it.
+    pub(super) whole_answer: Option<WholeAnswer>,
     /// Whether the caller wants a feed as server-sent events.
     pub(super) wants_events: bool,
     /// Whether these events are for a browser that connects again.
@@ -123,6 +127,8 @@ pub(super) async fn translate(
         route,
         conditions: Preconditions::default(),
         wants_object: accept::wants_object(&head.headers),
+        wants_progress: false,
+        whole_answer: (route.operation == Operation::InsertMany).then(WholeAnswer::default),
         wants_events: route.operation == Operation::Watch && accept::wants_events(&head.headers),
         is_resumed: is_resumed(route, &head.headers),
         wanted_codings: wanted_codings(route, &head.headers),
@@ -142,7 +148,9 @@ pub(super) async fn translate(
         Err(refusal) => once(async { Err(refusal) }).boxed(),
     };
 
-    head.extensions.insert(WholeAnswer);
+    if let Some(whole_answer) = &asked.whole_answer {
+        head.extensions.insert(whole_answer.clone());
+    }
     (head.method, head.uri) = (http::Method::POST, asked.called().target.clone());
     head.headers.remove("grpc-encoding");
     let body = tonic::body::Body::new(StreamBody::new(messages.map_ok(Frame::data)));
@@ -170,6 +178,12 @@ impl Draft {
         }
         if draft.route.operation == Operation::Replace {
             draft.set("upsert", "true")?;
+        }
+        if draft.route.operation == Operation::Import
+            && let Some(at) = query.iter().position(|(name, _)| name == "progress")
+        {
+            let wrong = |_| HttpRefusal::INVALID.status("'progress' is true or false");
+            asked.wants_progress = query.remove(at).1.parse().map_err(wrong)?;
         }
 
         draft.read_type(&head.headers, has_body, asked.wanted_codings.is_some())?;

@@ -255,7 +255,7 @@ test("an import has each option for reading, under the name that notes advise", 
     const { paths } = JSON.parse(await request(server, "GET", "openapi.json"));
     const expected = paths["/v1/databases/{database}/import"].post.parameters
       .filter((it) => it.in === "query")
-      .filter(({ name }) => !["dry_run", "on_conflict", "stop_on_error", "timeout"].includes(name))
+      .filter(({ name }) => !/^(dry_run|on_conflict|progress|stop_on_error|timeout)$/.test(name))
       .map(({ name }) => `--${name.replaceAll("_", "-")}`);
     assert.deepEqual(
       (await page.locator("details small").allTextContents()).sort(),

@@ -651,8 +651,29 @@ async fn a_stream_of_insertions_has_a_result_for_each_document() {
         message("", &[r#"{"_id":"a"}"#]),
     ];
 
-    let answer = api.insert_documents(futures_util::stream::iter(messages)).await;
-    let results = answer.expect("the stream is answered").into_inner().results;
+    let check = |status: tonic::Status, counts: [&str; 2], positions: &[u64]| {
+        assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status:?}");
+        let info = status.get_details_error_info().expect("it has an ErrorInfo");
+        assert_eq!(info.reason, "DOCUMENTS_FAILED");
+        assert_eq!([&info.metadata["stored"], &info.metadata["failed"]], counts);
+        let failures: Vec<serde_json::Value> =
+            serde_json::from_str(&info.metadata["failures"]).expect("they are JSON");
+        assert_eq!(failures.iter().map(|it| it["position"].clone()).collect::<Vec<_>>(), positions);
+    };
+
+    let answers = api.import_documents(futures_util::stream::iter(messages.clone())).await;
+    let mut answers = answers.expect("the stream is answered").into_inner();
+    let mut results = Vec::new();
+    let end = loop {
+        match answers.message().await {
+            Ok(answer) => results.extend(answer.expect("it does not end well").results),
+            Err(status) => break status,
+        }
+    };
+    check(end, ["2", "2"], &[1, 3]);
+    let again = api.insert_documents(futures_util::stream::iter(messages)).await;
+    check(again.expect_err("none is stored"), ["0", "4"], &[0, 1, 2, 3]);
+
     let shown: Vec<String> = results
         .into_iter()
         .map(|result| match result.result.expect("it says one of two") {

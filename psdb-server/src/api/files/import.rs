@@ -16,6 +16,7 @@ use psdb::files::{
 };
 use psdb::operations::Operation;
 use psdb::proto::v1;
+use psdb::wire::failed_documents::FailedDocuments;
 use psdb::wire::methods::Targeted as _;
 use psdb::wire::{document, status};
 use tokio::sync::mpsc;
@@ -177,14 +178,15 @@ struct Report<'s> {
     sender: &'s mpsc::Sender<v1::ImportFileResponse>,
     unsent: v1::ImportFileResponse,
     last_sent: Instant,
-    failures: usize,
+    failed: FailedDocuments,
     notes: usize,
 }
 
 impl Report<'_> {
     fn new(sender: &mpsc::Sender<v1::ImportFileResponse>) -> Report<'_> {
         let unsent = v1::ImportFileResponse::default();
-        Report { sender, unsent, last_sent: Instant::now(), failures: 0, notes: 0 }
+        let failed = FailedDocuments::by_line();
+        Report { sender, unsent, last_sent: Instant::now(), failed, notes: 0 }
     }
 
     fn note(&mut self, event: ImportEvent) {
@@ -192,8 +194,11 @@ impl Report<'_> {
             ImportEvent::Imported(count) | ImportEvent::Read(count) => {
                 self.unsent.progress = vec![count];
             }
-            ImportEvent::Failed(failure) if self.failures < MAX_REPORTED => {
-                self.failures += 1;
+            ImportEvent::Failed(failure) => {
+                self.failed.add(failure.line, &failure.error);
+                if self.failed.count() > MAX_REPORTED as u64 {
+                    return;
+                }
                 let error = Some(document::from_error(&failure.error));
                 self.unsent.failures.push(v1::ImportFailure { line: failure.line, error });
             }
@@ -218,7 +223,8 @@ impl Report<'_> {
         ended: Result<ImportSummary, ImportError>,
         why_stopped: Option<Error>,
     ) -> Vec<Result<v1::ImportFileResponse, Status>> {
-        let early = ended.as_ref().err();
+        let is_early = |error: &&ImportError| !matches!(error.cause, FileError::Documents { .. });
+        let early = ended.as_ref().err().filter(is_early);
         let summary = ended.as_ref().unwrap_or_else(|error| &error.summary);
         self.unsent.fields = summary.fields.iter().map(encode_field).collect();
         self.unsent.failed = summary.failed;
@@ -235,11 +241,14 @@ impl Report<'_> {
                 _ => None,
             }),
         });
-        let Err(early) = ended else { return vec![Ok(self.unsent)] };
+        let (changed, has_ended_early) = (summary.imported(), early.is_some());
+        let Err(ImportError { cause, uncertain, .. }) = ended else { return vec![Ok(self.unsent)] };
+        if let Some(status) = self.failed.status(changed).filter(|_| !has_ended_early) {
+            return vec![Ok(self.unsent), Err(status)];
+        }
 
-        let mut error = why_stopped.unwrap_or_else(|| error_of(early.cause));
-        let changed = early.summary.imported();
-        if changed + early.uncertain > 0 {
+        let mut error = why_stopped.unwrap_or_else(|| error_of(cause));
+        if changed + uncertain > 0 {
             error = Error::PartlyDone { changed, cause: Box::new(error) };
         }
         vec![Ok(self.unsent), Err(failed(error))]

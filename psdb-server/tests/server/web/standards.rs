@@ -54,13 +54,18 @@ async fn answers_have_all_ids_and_count_their_failures() {
     let (web, _node) = start(&[]).await;
     let ids = (0..9_000).chain([0]).map(|n| json!({"_id": format!("{n:500}")}));
     let body = json!({"documents": ids.collect::<Vec<_>>()}).to_string();
-    let answer = web.json("POST DB/insert_many?timeout=5m", &body).await.last();
-    assert_eq!((&answer["ok"], &answer["failed"]), (&json!(true), &json!(1)));
+    let answer = web.json("POST DB/insert_many?timeout=5m", &body).await;
+    assert_eq!((&*answer.end(), answer.header("retry-after")), ("409 DOCUMENTS_FAILED", None));
+    let answer = answer.last();
+    assert_eq!([&answer["error"]["stored"], &answer["failed"]], [9_000, 1]);
+    assert_eq!(answer["results"][9_000]["error"]["reason"], "DOCUMENT_EXISTS");
     assert_eq!(answer["results"][8_999]["inserted"]["id"], format!("{:500}", 8_999));
 
     for accept in ["Accept: */*", "Accept: application/json"] {
-        let imported = web.send("POST DB/import", &[JSON, accept], "{}\n[\n").await.last();
-        assert_eq!(imported["failed"], 1, "{imported}");
+        let imported = web.send("POST DB/import", &[JSON, accept], "{}\n[\n").await;
+        assert_eq!(imported.end(), "409 DOCUMENTS_FAILED");
+        let imported = imported.last();
+        assert_eq!([&imported["failed"], &imported["failures"][0]["line"]], [1, 2], "{imported}");
     }
 }
 

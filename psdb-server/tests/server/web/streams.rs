@@ -80,8 +80,36 @@ async fn an_import_stores_what_has_arrived_and_says_where_to_continue() {
     assert_eq!([&last["summary"]["resume_skip"], &last["summary"]["stopped_at_line"]], [2, 3]);
 
     let wrong = web.send("POST DB/import", &[LINES], "{\"_id\": \"a\"}\n".repeat(500)).await;
-    assert_eq!(wrong.body.matches("{\"failure\"").count(), 100);
-    assert_eq!(wrong.last()["summary"]["failed"], 499);
+    assert_eq!(wrong.end(), "409 DOCUMENTS_FAILED");
+    let last = wrong.last();
+    assert_eq!(last["failures"].as_array().map(Vec::len), Some(100));
+    assert_eq!([&last["summary"]["failed"], &last["error"]["failed"]], [499, 499]);
+    assert!(last["summary"]["resume_skip"].is_null(), "{last}");
+
+    let known = r#"{"_id": "a"}"#;
+    assert_eq!(web.send("POST DB/import?on_conflict=skip", &[LINES], known).await.end(), "200");
+    assert_eq!(web.send("POST DB/import?dry_run=true", &[LINES], "{}\n[\n").await.end(), "200");
+}
+
+/// An import reports its progress each second. That must not decide its status.
+#[tokio::test]
+async fn a_long_import_that_fails_late_has_the_status_of_its_failure() {
+    let (web, _node) = start(&[]).await;
+    for (query, end) in [("", "409 DOCUMENTS_FAILED"), ("?progress=true", "200 DOCUMENTS_FAILED")] {
+        let before = web.count().await;
+        let mut stream = web.begin(&format!("POST DB/import{query}"), &[LINES], 4 * 9).await;
+        // A slow source is stored once a second.
+        for stored in 1..=3 {
+            stream.write_all(b"{\"n\": 1}\n").await.expect("it reads");
+            eventually("it is stored", Duration::from_secs(30), || async {
+                Some(web.count().await).filter(|count| *count == before + stored).ok_or("not yet")
+            })
+            .await;
+        }
+        stream.write_all(b"{\"n\": ?}\n").await.expect("it reads");
+        let answer = Answer::read(stream).await;
+        assert_eq!((&*answer.end(), &answer.last()["summary"]["inserted"]), (end, &3.into()));
+    }
 }
 
 #[tokio::test]
