@@ -11,6 +11,8 @@
 //! Invariants:
 //! 1. The age of a lease is the difference of two times of the server. No two clocks are compared.
 //! 2. A holder stops writing before others can take its lease for expired.
+//! 3. Only an object with the name and the content of a lease is removed. The folder may have
+//!    objects of other people.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,6 +32,8 @@ use super::bucket::{Bucket, explain};
 pub(super) const LEASES: &str = "leases";
 /// How often a lease is renewed within its time.
 const RENEWALS: u32 = 10;
+/// The most bytes of a lease: the count of its renewals in decimal digits.
+const MAX_BYTES: u64 = 20;
 
 /// A lock. Dropping it releases the lock.
 pub(super) struct Lease {
@@ -131,19 +135,22 @@ impl Lease {
 
         let mut rivals = Vec::new();
         for other in all.objects.iter().filter(|it| it.location != self.key) {
+            let Some((locked, held)) = lock_of(other) else { continue };
             let age = (own.last_modified - other.last_modified).to_std().unwrap_or_default();
-            let parts: Vec<_> = other.location.filename().unwrap_or("").rsplitn(3, '.').collect();
             if age > limits.lease {
                 // It does not count, so a reader without the right to remove it can go on.
-                self.bucket.delete(&other.location).await.ok();
-            } else if let [_, kind, locked] = parts[..]
-                && locked == name
-                && (kind != "shared" || sharing == Sharing::Exclusive)
-            {
+                self.remove_expired(&other.location).await.ok();
+            } else if locked == name && [held, sharing].contains(&Sharing::Exclusive) {
                 rivals.push(other.clone());
             }
         }
         Ok(rivals)
+    }
+
+    /// Removes an object with the name of a lease, if it has the content of one too.
+    async fn remove_expired(&self, key: &ObjectPath) -> object_store::Result<()> {
+        let content = self.bucket.store.get(key).await?.bytes().await?;
+        if content.iter().all(u8::is_ascii_digit) { self.bucket.delete(key).await } else { Ok(()) }
     }
 
     async fn begin(&mut self, sharing: Sharing) {
@@ -165,6 +172,18 @@ impl Drop for Lease {
         }
         self.bucket.clean_up(self.bucket.delete(&self.key));
     }
+}
+
+/// The file that an object locks, and how; `None` unless it has the name and the size of a lease.
+fn lock_of(object: &ObjectMeta) -> Option<(&str, Sharing)> {
+    let (rest, id) = object.location.filename()?.rsplit_once('.')?;
+    let (name, sharing) = match rest.rsplit_once('.')? {
+        (name, "shared") => (name, Sharing::Shared),
+        (name, "exclusive") => (name, Sharing::Exclusive),
+        _ => return None,
+    };
+    let is_id = id.len() == 16 && id.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+    (is_id && (1..=MAX_BYTES).contains(&object.size)).then_some((name, sharing))
 }
 
 /// Writes a lease again and again. One that has run out stays invalid for its holder.

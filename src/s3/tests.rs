@@ -230,6 +230,32 @@ fn the_lease_of_a_dead_process_is_waited_for_and_removed() {
     assert_eq!(server.leases(), 1);
 }
 
+#[test]
+fn other_objects_in_the_folder_of_the_leases_stay() {
+    let server = Server::default();
+    let others = [
+        ("leases/flat.pdf", "a contract"),
+        ("leases/count.txt", "7"),
+        ("leases/backup-000001.psdb", "another backup"),
+        ("leases/lock.exclusive.draft", "7"),
+        ("leases/lock.signed.0000000000000007", "7"),
+        ("leases/lock.exclusive.0000000000000008", "a contract"),
+        ("leases/lock.exclusive.0000000000000009", ""),
+    ];
+    for (name, content) in others {
+        server.put(name, content);
+    }
+    // The lock is granted only when this lease, and so all other objects, are old enough.
+    server.put("leases/lock.exclusive.0000000000000007", "3");
+
+    let disk = server.disk_with_lease(Duration::from_millis(300));
+    drop(disk.lock_existing(&path("lock"), Sharing::Exclusive).expect("it expires"));
+    for (name, content) in others {
+        assert_eq!(server.get(name).as_deref(), Some(content.as_bytes()), "{name}");
+    }
+    assert_eq!(server.leases(), others.len());
+}
+
 /// S3 takes up to 10,000 parts of 5 MiB to 5 GiB.
 #[test]
 fn parts_are_within_the_limits_of_s3() {
