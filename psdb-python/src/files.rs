@@ -198,7 +198,6 @@ impl Files {
                 "users_left_out": done.users_left_out.map(|why| why.to_string()),
                 "constraints_left_out": done.constraints_left_out,
                 "with_fewer_shards": fewer,
-                "skipped_backup": done.skipped_backup,
                 "continues_lock_tokens": done.continues_lock_tokens,
                 "documents": done.documents,
                 "bytes": done.bytes,
@@ -245,10 +244,13 @@ pub(crate) fn prune_backups(
 pub(crate) fn verify_backup(
     py: Python<'_>,
     directory: PathBuf,
+    number: Option<u64>,
     key: Option<Key>,
 ) -> PyResult<Call> {
     Ok(Call::new(Process::current(py)?, async move {
         let verification = Cluster::verify_backup(&directory).on_disk(backup_disk(&directory)?);
+        let verification =
+            number.into_iter().fold(verification, psdb::cluster::VerifyBackup::number);
         let done = key.into_iter().fold(verification, |it, key| it.key(key.0)).await?;
         let databases = done.databases.iter().map(|(name, count)| (name.clone(), json!(count)));
         Ok(data!({
@@ -257,7 +259,6 @@ pub(crate) fn verify_backup(
             "began_at": done.began_at.to_string(),
             "databases": databases.collect::<serde_json::Map<_, _>>(),
             "bytes": done.bytes,
-            "skipped_backup": done.skipped_backup,
         }))
     }))
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use psdb::client::BackupProgress;
 use psdb::cluster::{FailedCheck, PruneBackups, VerifiedBackup, VerifyBackup};
+use psdb::env::Env;
 use psdb::{Cluster, Result};
 use tokio::sync::watch;
 
@@ -133,7 +134,6 @@ impl Runner {
         }
         let done = show(&mut self.output, "restored", progress, restore.into_future()).await?;
 
-        note_skipped(&mut self.output, done.skipped_backup, done.number, "restored");
         for (name, shards) in &done.with_fewer_shards {
             self.output.note(&format!(
                 "'{name}' has {}, and a new database would get {1}; to spread it, delete it and \
@@ -182,7 +182,6 @@ impl Runner {
             ),
             ("constraints_left_out", Json::List(left_out)),
             ("with_fewer_shards", Json::List(fewer)),
-            ("skipped_backup", done.skipped_backup.map_or(Json::Null, Json::from)),
             ("continues_lock_tokens", Json::Bool(done.continues_lock_tokens)),
             ("requires_users", Json::Bool(done.requires_users)),
             ("documents", done.documents.into()),
@@ -254,9 +253,9 @@ pub(crate) async fn verify(output: &mut Output, trial: &Verify, key: &KeySource)
         verification = verification.check(database, lambda);
     }
 
-    let scratch = trial.scratch.as_deref().map(new_directory).transpose()?;
+    let scratch = trial.scratch.as_deref().map(Scratch::within).transpose()?;
     if let Some(scratch) = &scratch {
-        verification = verification.restore_in(scratch);
+        verification = verification.restore_in(&scratch.own);
     }
     // A signal ends the process only when the trial's directory is deleted.
     let stop = GracefulStop::begin();
@@ -264,25 +263,11 @@ pub(crate) async fn verify(output: &mut Output, trial: &Verify, key: &KeySource)
         verified = show(output, "restored", progress, verification.into_future()) => verified,
         () = stop.asked() => Err(Failure::Interrupted),
     };
-    if let Some(scratch) = &scratch {
-        let deleted = fs::remove_dir_all(scratch);
-        deleted.map_err(|error| Failure::file("delete", &scratch.display().to_string(), error))?;
-    }
+    scratch.map(Scratch::delete).transpose()?;
     answer(output, &verified?)
 }
 
-/// Says that backup `number` is not the last one that was begun.
-fn note_skipped(output: &mut Output, skipped: Option<u64>, number: u64, done: &str) {
-    if let Some(skipped) = skipped {
-        output.note(&format!(
-            "backup {skipped} is not complete or has lost its manifest, so the older backup \
-             {number} was {done}"
-        ));
-    }
-}
-
 fn answer(output: &mut Output, verified: &VerifiedBackup) -> Done {
-    note_skipped(output, verified.skipped_backup, verified.number, "verified");
     let documents: u64 = verified.databases.iter().map(|(_, documents)| documents).sum();
     let text = format!(
         "Backup {} of {} can be restored: {}, {}, {} in {}{}",
@@ -306,7 +291,6 @@ fn answer(output: &mut Output, verified: &VerifiedBackup) -> Done {
         ("bytes", verified.bytes.into()),
         ("spread_ms", millis(verified.spread)),
         ("restored_in_ms", millis(verified.restored_in)),
-        ("skipped_backup", verified.skipped_backup.map_or(Json::Null, Json::from)),
     ];
 
     let failed: Vec<String> = verified.failed_checks.iter().map(describe).collect();
@@ -357,20 +341,44 @@ pub(super) async fn show<T>(
     }
 }
 
-/// Checks that a directory does not exist yet or is empty, since it is deleted at the end.
-fn new_directory(directory: &str) -> std::result::Result<PathBuf, Failure> {
-    if psdb::backup::is_s3_url(Path::new(directory)) {
-        return Err(Failure::usage("'in' needs a directory of this machine"));
+/// Where a trial restores. Only what it has created is deleted at the end.
+struct Scratch {
+    /// A directory with a random name, within the one that the user has named.
+    own: PathBuf,
+    /// The directory of the user, if it did not exist.
+    created: Option<PathBuf>,
+}
+
+impl Scratch {
+    /// Checks that a directory does not exist yet or is empty.
+    fn within(directory: &str) -> std::result::Result<Scratch, Failure> {
+        if psdb::backup::is_s3_url(Path::new(directory)) {
+            return Err(Failure::usage("'in' needs a directory of this machine"));
+        }
+        let is_new = match fs::read_dir(directory).map(|mut entries| entries.next()) {
+            Ok(None) => false,
+            Ok(Some(_)) => {
+                let reason = format!("{directory} is not empty; 'in' needs a new directory");
+                return Err(Failure::usage(reason));
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => true,
+            Err(error) => return Err(Failure::file("read", directory, error)),
+        };
+        let named = absolute(directory)?;
+        let own = named.join(format!("psdb-trial-{:016x}", Env::real().random_u64()));
+        Ok(Scratch { own, created: is_new.then_some(named) })
     }
-    match fs::read_dir(Path::new(directory)) {
-        Ok(mut entries) => match entries.next() {
-            None => absolute(directory),
-            Some(_) => Err(Failure::usage(format!(
-                "{directory} is not empty; 'in' needs a new directory, which is deleted at the end"
-            ))),
-        },
-        Err(error) if error.kind() == ErrorKind::NotFound => absolute(directory),
-        Err(error) => Err(Failure::file("read", directory, error)),
+
+    fn delete(self) -> std::result::Result<(), Failure> {
+        match fs::remove_dir_all(&self.own) {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                return Err(Failure::file("delete", &self.own.display().to_string(), error));
+            }
+            _ => {}
+        }
+        // It stays if another program has put a file there.
+        let _not_empty = self.created.map(fs::remove_dir);
+        Ok(())
     }
 }
 

@@ -57,6 +57,9 @@ fn a_backup_is_verified_and_restored() {
     let on_disk = run(&["backup", "verify", saved_text, &place], "");
     assert_eq!(on_disk.code, 0, "{}", on_disk.err);
     assert!(!scratch.exists(), "it is deleted at the end");
+    std::fs::create_dir(&scratch).expect("creates");
+    assert_eq!(run(&["backup", "verify", saved_text, &place], "").code, 0);
+    assert_eq!(std::fs::read_dir(&scratch).expect("one of the user stays").count(), 0);
     let place = format!("in={}", data.display());
     let occupied = run(&["backup", "verify", saved_text, &place], "");
     assert_eq!(occupied.code, 2, "{}", occupied.err);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::documents::{DocumentFile, check_file};
 use super::manifest::{Manifest, SavedBackup, SavedBlock};
-use super::record::{corrupt, storage_error};
+use super::record::{corrupt, is_own_file, storage_error};
 use crate::env::encryption::with_keyring;
 use crate::env::{Disk, EncryptionKey, Env, OpenMode, Sharing};
 use crate::sorted::{Sort as _, SortedMap};
@@ -16,7 +16,7 @@ use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 const LOCK: &str = "lock";
 /// Has the number of the last backup that has written no documents, as text.
 const LAST_EMPTY: &str = "backup-last-empty.psdb";
-const UNFINISHED: &str = ".part";
+const LAST_EMPTY_DIGITS: usize = 20;
 /// A file with fewer unused bytes than this is always used again.
 const TOLERATED_UNUSED_BYTES: u64 = 1 << 20;
 
@@ -80,7 +80,9 @@ impl BackupDirectory {
         // Another backup may have been completed before the lock was taken.
         let names = disk.list(path).map_err(failed)?;
         let keys = DataKeys::of(&**disk, path);
-        let keyring = keys.unlock_or_create(key, names.iter().any(|name| has_data(name)))?;
+        // Keys without data may be the only copy of those of another directory.
+        let is_used = keys.exist() || names.iter().any(|name| has_data(name));
+        let keyring = keys.unlock_or_create(key, is_used)?;
         if let Some((key, keyring)) = key.zip(keyring.as_ref()) {
             keys.repair()?;
             keys.adopt(key, keyring)?;
@@ -89,7 +91,7 @@ impl BackupDirectory {
 
         let mut earlier: Vec<u64> = numbers(&names).collect();
         earlier.sort_small();
-        let number = earlier.last().map_or(1, |last| last.saturating_add(1));
+        let number = next_number(&*disk, path, &names)?;
 
         let mut previous = Reusable::default();
         for number in earlier.into_iter().rev() {
@@ -150,13 +152,12 @@ impl BackupDirectory {
     /// [`Error::Storage`].
     pub(crate) fn finish(&self, backup: &SavedBackup) -> Result<()> {
         let path = self.path.join(manifest_name(self.number));
-        let unfinished = path.with_extension(UNFINISHED.trim_start_matches('.'));
+        let unfinished = self.path.join(unfinished_name(self.number));
         let write = || {
             // Otherwise nothing would show that this manifest is lost.
-            if self.number > 1 && last_with_documents(&*self.disk, &self.path) < Some(self.number) {
-                let file = self.disk.open(&self.path.join(LAST_EMPTY), OpenMode::Create)?;
-                file.write_at(format!("{:020}", self.number).as_bytes(), 0)?;
-                file.sync()?;
+            let names = self.disk.list(&self.path)?;
+            if self.number > 1 && last_with_documents(&names) < Some(self.number) {
+                self.note_empty(&names)?;
             }
             let file = self.disk.open(&unfinished, OpenMode::Create)?;
             file.write_at(&backup.encode(&*self.disk, &path), 0)?;
@@ -167,6 +168,18 @@ impl BackupDirectory {
             self.disk.sync_dir(&self.path)
         };
         write().map_err(|error| storage_error("write", &path, &error))
+    }
+
+    /// Notes that this backup has no file with documents, unless another file has that name.
+    fn note_empty(&self, names: &[String]) -> io::Result<()> {
+        if names.iter().any(|name| name == LAST_EMPTY)
+            && last_empty(&*self.disk, &self.path)?.is_none()
+        {
+            return Ok(());
+        }
+        let file = self.disk.open(&self.path.join(LAST_EMPTY), OpenMode::Create)?;
+        file.write_at(format!("{:0LAST_EMPTY_DIGITS$}", self.number).as_bytes(), 0)?;
+        file.sync()
     }
 }
 
@@ -228,13 +241,17 @@ pub(super) fn lock(disk: &dyn Disk, path: &Path) -> Result<Held> {
 ///
 /// # Errors
 ///
-/// As [`read`].
+/// As [`read`], and [`Error::InvalidRequest`] without a `number` if a backup was begun after the
+/// newest complete one.
 pub(crate) fn hold(
     disk: &dyn Disk,
     path: &Path,
     number: Option<u64>,
 ) -> Result<(SavedBackup, Option<Held>)> {
     let backup = read(disk, path, number)?;
+    if number.is_none() {
+        check_is_newest(disk, path, backup.manifest.number)?;
+    }
     let number = backup.manifest.number;
     let file = path.join(manifest_name(number));
     // Where files cannot be locked, backups cannot be pruned either.
@@ -281,26 +298,67 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<
     }
 }
 
-/// The last backup that has left a file, if it is later than the one that was `found`, and no
-/// number was `wanted`.
-pub(crate) fn skipped(
-    disk: &dyn Disk,
-    path: &Path,
-    wanted: Option<u64>,
-    found: u64,
-) -> Option<u64> {
-    let begun = last_with_documents(disk, path).max(last_empty(disk, path));
-    begun.filter(|begun| wanted.is_none() && *begun > found)
+/// Refuses to pass over a backup that was begun after the one that was `found`.
+fn check_is_newest(disk: &dyn Disk, path: &Path, found: u64) -> Result<()> {
+    let names = disk.list(path).map_err(|error| storage_error("read", path, &error))?;
+    let Some(begun) = last_begun(disk, path, &names)?.filter(|begun| *begun > found) else {
+        return Ok(());
+    };
+    let reason = format!(
+        "its newest backup {begun} is not complete, or has lost its file {}; to take the older \
+         backup {found}, add number={found}",
+        manifest_name(begun)
+    );
+    refuse(path, &reason)
 }
 
-fn last_with_documents(disk: &dyn Disk, path: &Path) -> Option<u64> {
-    disk.list(path).ok()?.iter().filter_map(|name| Some(documents_of(name)?.0)).max()
+/// The number of the next backup. It continues one that was interrupted, unless that would
+/// overwrite a file that no backup is known to have written.
+fn next_number(disk: &dyn Disk, path: &Path, names: &[String]) -> Result<u64> {
+    let after_complete = numbers(names).max().map_or(1, |last| last.saturating_add(1));
+    let first = after_complete.max(last_begun(disk, path, names)?.unwrap_or(0));
+    'numbers: for number in first..u64::MAX {
+        let is_written = |name: &&String| {
+            **name == unfinished_name(number) || documents_of(name).is_some_and(|it| it.0 == number)
+        };
+        for name in names.iter().filter(is_written) {
+            if !is_own_file(disk, &path.join(name))? {
+                continue 'numbers;
+            }
+        }
+        return Ok(number);
+    }
+    refuse(path, "it has no number left for a backup; name a new one")
 }
 
-fn last_empty(disk: &dyn Disk, path: &Path) -> Option<u64> {
-    let mut digits = [0; 20];
-    disk.open(&path.join(LAST_EMPTY), OpenMode::Read).ok()?.read_exact_at(&mut digits, 0).ok()?;
-    str::from_utf8(&digits).ok()?.parse().ok()
+/// The last backup that has left another file than its manifest.
+fn last_begun(disk: &dyn Disk, path: &Path, names: &[String]) -> Result<Option<u64>> {
+    let mut empty = None;
+    if names.iter().any(|name| name == LAST_EMPTY) {
+        let read = last_empty(disk, path);
+        empty = read.map_err(|error| storage_error("read", &path.join(LAST_EMPTY), &error))?;
+    }
+    Ok(last_with_documents(names).max(empty))
+}
+
+fn last_with_documents(names: &[String]) -> Option<u64> {
+    names.iter().filter_map(|name| Some(documents_of(name)?.0)).max()
+}
+
+/// The number in the file [`LAST_EMPTY`]: 0 if a crash has torn it, and `None` if it is the file of
+/// another program.
+fn last_empty(disk: &dyn Disk, path: &Path) -> io::Result<Option<u64>> {
+    let file = disk.open(&path.join(LAST_EMPTY), OpenMode::Read)?;
+    let length = file.len()?;
+    if length > LAST_EMPTY_DIGITS as u64 {
+        return Ok(None);
+    }
+    let mut digits = vec![0; length as usize];
+    file.read_exact_at(&mut digits, 0)?;
+
+    let is_own = digits.iter().all(|digit| digit.is_ascii_digit() || *digit == 0);
+    let whole = str::from_utf8(&digits).ok().filter(|text| text.len() == LAST_EMPTY_DIGITS);
+    Ok(is_own.then(|| whole.and_then(|text| text.parse().ok()).unwrap_or(0)))
 }
 
 /// The file that has a block.
@@ -337,6 +395,11 @@ pub(super) fn manifest_name(number: u64) -> String {
     format!("backup-{number:06}.psdb")
 }
 
+/// The name of a manifest until it is complete.
+fn unfinished_name(number: u64) -> String {
+    format!("backup-{number:06}.part")
+}
+
 fn documents_name(number: u64, shard: ShardId) -> String {
     format!("documents-{number:06}-{:05}.psdb", shard.0)
 }
@@ -365,8 +428,10 @@ fn is_known(name: &str) -> bool {
 
 /// Whether a file of this name is a part of a backup.
 fn has_data(name: &str) -> bool {
-    let is_ours = [".psdb", UNFINISHED].iter().any(|ending| name.ends_with(ending));
-    is_ours && (name.starts_with("backup-") || name.starts_with("documents-"))
+    let number = name.strip_prefix("backup-").and_then(|rest| rest.split_once('.')?.0.parse().ok());
+    let is_manifest = number
+        .is_some_and(|number| name == manifest_name(number) || name == unfinished_name(number));
+    is_manifest || name == LAST_EMPTY || documents_of(name).is_some()
 }
 
 /// Whether a file system or a file manager adds this name to a directory by itself. Some file
@@ -425,7 +490,15 @@ mod tests {
                 assert!(is_known(&name), "{name}");
             }
         }
-        for name in ["letter.txt", ".profile", "g1.psdb", "directory", "thumbs.db.txt"] {
+        for name in [
+            "letter.txt",
+            ".profile",
+            "g1.psdb",
+            "directory",
+            "thumbs.db.txt",
+            "backup-old.part",
+            "documents-2024.psdb",
+        ] {
             assert!(!is_known(name), "{name}");
         }
     }

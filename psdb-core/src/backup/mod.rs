@@ -25,6 +25,8 @@
 //! 2. A checksum covers every byte that a reader uses.
 //! 3. A file that a manifest names never changes.
 //! 4. A backup names a file of an earlier one only after it has read all of it without an error.
+//! 5. A file is removed or overwritten only if its name and its content show that a backup has
+//!    written it.
 //!
 //! **See also:** `client::backup::save` and `client::backup::restore`; `docs/format.md` describes
 //! every byte.
@@ -38,9 +40,7 @@ mod record;
 mod tests;
 
 pub use directory::is_s3_url;
-pub(crate) use directory::{
-    BackupDirectory, Reusable, check_files, hold, path_of, skipped, unlock,
-};
+pub(crate) use directory::{BackupDirectory, Reusable, check_files, hold, path_of, unlock};
 pub(crate) use documents::{DocumentFile, read_block};
 pub(crate) use manifest::SavedBackup;
 pub use manifest::{Manifest, SavedBlock, SavedDatabase};

@@ -20,7 +20,7 @@ use super::directory::{
     check_files, documents_of, lock, manifest_name, numbers, read, read_manifest, refuse,
 };
 use super::manifest::SavedBackup;
-use super::record::storage_error;
+use super::record::{is_own_file, storage_error};
 use crate::env::{Disk, OpenMode, Sharing};
 use crate::sorted::{Sort as _, SortedSet};
 use crate::types::{Error, Result, Timestamp};
@@ -111,8 +111,11 @@ pub(crate) fn prune(
         used.extend(blocks.iter().map(|block| (block.backup, block.shard)));
     }
     for name in &names {
-        if documents_of(name).is_some_and(|it| it.0 <= newest.number && !used.contains(&it)) {
-            pruned.freed_bytes += remove(disk, &path.join(name))?;
+        let file = path.join(name);
+        if documents_of(name).is_some_and(|it| it.0 <= newest.number && !used.contains(&it))
+            && is_own_file(disk, &file)?
+        {
+            pruned.freed_bytes += remove(disk, &file)?;
         }
     }
     sync()?;
@@ -134,6 +137,7 @@ fn choose(
     let mut has_expired = false;
     for (newer, (number, stays)) in (0..).zip(backups.iter_mut().rev()) {
         let is_counted = newer < retention.count.unwrap_or(1);
+        let name = manifest_name(*number);
         *stays = match read_manifest(disk, path, *number) {
             Ok(SavedBackup { manifest, is_partial, .. }) => {
                 let is_last_with_users = !is_partial && !has_users;
@@ -142,9 +146,12 @@ fn choose(
                 is_counted || !has_expired || is_last_with_users
             }
             // A damaged backup is at least as old as the one after it.
-            Err(Error::Corrupt { .. }) if !is_counted && has_expired => false,
+            Err(Error::Corrupt { .. })
+                if !is_counted && has_expired && is_own_file(disk, &path.join(&name))? =>
+            {
+                false
+            }
             Err(Error::Corrupt { .. }) => {
-                let name = manifest_name(*number);
                 let reason = format!("{name} is damaged, and may need any file; delete it first");
                 return refuse(path, &reason);
             }

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::codec::frame::{self, FrameError};
 use crate::env::disk::is_full;
-use crate::env::{Disk, File};
+use crate::env::{Disk, File, OpenMode};
 use crate::storage::{StorageError, encrypted_frame};
 use crate::types::{Error, Result};
 
@@ -22,6 +22,8 @@ use crate::types::{Error, Result};
 pub(super) const FORMAT: u8 = 1;
 /// The bytes of a record that its length does not include: the length itself and the checksum.
 const UNCOUNTED_BYTES: u64 = 8;
+/// No first record of a file is longer: it is the head of a manifest, or one block of documents.
+const MAX_FIRST_BYTES: u64 = 128 << 20;
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
     frame::encode_as(FORMAT, value)
@@ -67,6 +69,37 @@ pub(super) fn read<T: DeserializeOwned>(
     let bytes = encrypted_frame::decrypt(keyring, &context(path, offset), bytes.into());
     let bytes = bytes.ok_or_else(|| corrupt(path, offset, "a record cannot be decrypted"))?;
     Ok((decode(&bytes, path, offset)?, next))
+}
+
+/// Whether a backup has written a file, whatever its key was: it begins with an intact record, or
+/// with one that an interruption has cut. An empty file counts too, since it has nothing to lose.
+///
+/// # Errors
+///
+/// [`Error::Storage`].
+pub(super) fn is_own_file(disk: &dyn Disk, path: &Path) -> Result<bool> {
+    let check = || {
+        let file = disk.open(path, OpenMode::Read)?;
+        let mut header = [0; UNCOUNTED_BYTES as usize + 1];
+        let file_bytes = file.len()?;
+        if file_bytes < header.len() as u64 {
+            return Ok(file_bytes == 0);
+        }
+
+        file.read_exact_at(&mut header, 0)?;
+        let [a, b, c, d, .., version] = header;
+        let bytes = UNCOUNTED_BYTES + u64::from(u32::from_le_bytes([a, b, c, d]));
+        if ![FORMAT, frame::ENCRYPTED_VERSION].contains(&version) || bytes > MAX_FIRST_BYTES {
+            return Ok(false);
+        }
+        if bytes > file_bytes {
+            return Ok(true);
+        }
+        let mut record = vec![0; bytes as usize];
+        file.read_exact_at(&mut record, 0)?;
+        Ok(frame::is_intact(&record))
+    };
+    check().map_err(|error: io::Error| storage_error("read", path, &error))
 }
 
 /// Decodes one record.

@@ -53,8 +53,6 @@ pub struct VerifiedBackup {
     pub restored_in: Duration,
     /// The checks that some documents have failed.
     pub failed_checks: Vec<FailedCheck>,
-    /// As [`crate::client::RestoreSummary::skipped_backup`].
-    pub skipped_backup: Option<u64>,
 }
 
 /// A check that does not hold for all documents of its database.
@@ -188,10 +186,9 @@ impl VerifyBackup {
             let disk = backup::unlock(&disk, &path, key.as_ref())?;
             let (SavedBackup { manifest, .. }, held) = backup::hold(&*disk, &path, number)?;
             backup::check_files(&*disk, &path, &manifest)?;
-            let skipped = backup::skipped(&*disk, &path, number, manifest.number);
-            Ok::<_, Error>((manifest, held, skipped))
+            Ok::<_, Error>((manifest, held))
         };
-        let (manifest, _held, skipped_backup) = env.blocking(read).await?;
+        let (manifest, _held) = env.blocking(read).await?;
 
         let needs_directory = self.scratch.is_none() && manifest.bytes() > IN_MEMORY_BYTES;
         let temporary = needs_directory.then(|| TemporaryDirectory::create(&env)).transpose()?;
@@ -204,7 +201,7 @@ impl VerifyBackup {
         let restored = self.restore(&cluster, &manifest).await;
         let closed = cluster.close().await;
         let verified = restored?;
-        closed.map(|()| VerifiedBackup { skipped_backup, ..verified })
+        closed.map(|()| verified)
     }
 
     async fn restore(&mut self, cluster: &Cluster, manifest: &Manifest) -> Result<VerifiedBackup> {
@@ -242,7 +239,6 @@ impl VerifyBackup {
             bytes: manifest.bytes(),
             restored_in: restored.took,
             failed_checks,
-            skipped_backup: None,
         })
     }
 }

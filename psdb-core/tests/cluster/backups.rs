@@ -96,13 +96,13 @@ async fn a_restore_chooses_the_shards_or_says_that_there_are_few() {
     client.delete_database("notes").await.expect("deletes");
 
     let spread = restore(&cluster, &disk).shards(8).await.expect("restores");
-    assert_eq!((spread.with_fewer_shards, spread.skipped_backup), (vec![], None));
+    assert_eq!(spread.with_fewer_shards, []);
     assert_eq!(client.get_database("notes").await.expect("exists").shards.len(), 8);
     assert_eq!(content(&cluster).await, content(&embedded).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_says_that_the_newest_manifest_is_lost() {
+async fn a_restore_passes_over_a_lost_manifest_only_with_a_number() {
     let (cluster, disk) = (small().await, SimDisk::new());
     backup(&cluster, &disk).await.expect("saves");
     cluster.client().database("notes").insert_one(&json!({})).await.expect("inserts");
@@ -110,13 +110,34 @@ async fn a_restore_says_that_the_newest_manifest_is_lost() {
     disk.remove(&Path::new(DIRECTORY).join("backup-000002.psdb")).expect("removes");
 
     let empty = Cluster::memory().await.expect("opens");
-    let restored = restore(&empty, &disk).await.expect("restores");
-    assert_eq!((restored.number, restored.skipped_backup), (1, Some(2)));
+    assert_asks_for_backup_1(restore(&empty, &disk).await);
+    assert_eq!(content(&empty).await, BTreeMap::new());
+    assert_eq!(restore(&empty, &disk).number(1).await.expect("restores").documents, 30);
 
     tokio::time::resume();
     let verify = || Cluster::verify_backup(DIRECTORY).on_disk(Arc::new(disk.clone()));
-    assert_eq!(verify().await.expect("it is sound").skipped_backup, Some(2));
-    assert_eq!(verify().number(1).await.expect("it is sound").skipped_backup, None);
+    assert_asks_for_backup_1(verify().await);
+    assert_eq!(verify().number(1).await.expect("it is sound").number, 1);
+}
+
+#[track_caller]
+fn assert_asks_for_backup_1(result: Result<impl std::fmt::Debug, Error>) {
+    let Err(Error::InvalidRequest { reason }) = result else { panic!("{result:?}") };
+    assert!(reason.contains("backup 2 is not complete") && reason.contains("number=1"), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_backup_is_the_newest_after_several_manifests_were_lost() {
+    let (cluster, disk) = (small().await, SimDisk::new());
+    for _ in 0..3 {
+        cluster.client().database("notes").insert_one(&json!({})).await.expect("inserts");
+        backup(&cluster, &disk).await.expect("saves");
+    }
+    for name in ["backup-000002.psdb", "backup-000003.psdb"] {
+        disk.remove(&Path::new(DIRECTORY).join(name)).expect("removes");
+    }
+    assert_eq!(backup(&cluster, &disk).await.expect("saves").number, 3);
+    assert_restorable(&cluster, &disk, "after lost manifests").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -127,8 +148,7 @@ async fn a_lost_manifest_is_noticed_although_its_backup_has_written_no_documents
     backup(&cluster, &disk).await.expect("saves");
     disk.remove(&Path::new(DIRECTORY).join("backup-000002.psdb")).expect("removes");
 
-    let restored = restore(&Cluster::memory().await.expect("opens"), &disk).await;
-    assert_eq!(restored.expect("restores").skipped_backup, Some(2));
+    assert_asks_for_backup_1(restore(&Cluster::memory().await.expect("opens"), &disk).await);
 }
 
 /// A backup that is written while clients write can be restored into clusters of other sizes, and

@@ -77,10 +77,15 @@ class Opener:
         return self._run(call, lambda client: Cluster(self._run, client))
 
     def verify_backup(
-        self, directory: Path, *, key: str | bytes | None = None, key_file: Path | None = None
+        self,
+        directory: Path,
+        *,
+        number: int | None = None,
+        key: str | bytes | None = None,
+        key_file: Path | None = None,
     ) -> VerifiedBackup:
-        """Restores the newest backup of a directory into memory, to prove that it is whole."""
-        return self._run(_native.verify_backup(directory, native_key(key, key_file)))
+        """Restores the backup with this number, or the newest, to prove that it is whole."""
+        return self._run(_native.verify_backup(directory, number, native_key(key, key_file)))
 
     def prune_backups(
         self,

@@ -291,7 +291,6 @@ class RestoreReport(TypedDict):
     users_left_out: str | None
     constraints_left_out: list[str]
     with_fewer_shards: list[str]
-    skipped_backup: int | None
     continues_lock_tokens: bool
     documents: int
     bytes: int
@@ -314,4 +313,3 @@ class VerifiedBackup(TypedDict):
     began_at: str
     databases: dict[str, int]
     bytes: int
-    skipped_backup: int | None

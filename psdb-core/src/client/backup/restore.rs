@@ -94,9 +94,6 @@ pub struct RestoreSummary {
     pub with_fewer_shards: Vec<(String, u32)>,
     /// How many shards a new database gets in this cluster.
     pub default_shards: u32,
-    /// The number of a later backup that was passed over, because it has no manifest: it is
-    /// not complete, or that file is lost. `None` after [`Restore::number`].
-    pub skipped_backup: Option<u64>,
     /// How long it took.
     pub took: Duration,
 }
@@ -120,7 +117,8 @@ impl Client {
     ///
     /// Awaiting it returns [`Error::DatabaseExists`], [`Error::Corrupt`] when the backup is
     /// damaged, [`Error::NewerFormat`] when a newer PSDB has written it, [`Error::InvalidRequest`]
-    /// when the directory has no backup, [`Error::NotReady`] when another restore is not complete,
+    /// when the directory has no backup, or its newest one is not complete and no
+    /// [`Restore::number`] is given, [`Error::NotReady`] when another restore is not complete,
     /// [`Error::PermissionDenied`] without the permission `admin` for all databases or for the only
     /// one in [`Restore::databases`], and errors of writes.
     pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
@@ -203,10 +201,9 @@ impl Restore {
         let read = move || {
             let disk = backup::unlock(&disk, &path, key.as_ref())?;
             let (saved, held) = backup::hold(&*disk, &path, number)?;
-            let skipped = backup::skipped(&*disk, &path, number, saved.manifest.number);
-            Ok::<_, Error>((disk, saved, held, skipped))
+            Ok::<_, Error>((disk, saved, held))
         };
-        let (disk, saved, _held, skipped_backup) = env.blocking(read).await?;
+        let (disk, saved, _held) = env.blocking(read).await?;
         self.disk = disk;
         let SavedBackup { manifest, is_partial, .. } = &saved;
 
@@ -253,7 +250,6 @@ impl Restore {
         Ok(RestoreSummary {
             with_fewer_shards: fewer.collect(),
             default_shards,
-            skipped_backup,
             number: manifest.number,
             is_partial: *is_partial,
             databases: names,

@@ -163,3 +163,38 @@ async fn a_file_that_is_mostly_unused_is_freed() {
     restore(&restored, &disk).await.expect("restores");
     assert_eq!(content(&restored).await, content(&cluster).await);
 }
+
+/// A name alone does not show that a backup has written a file.
+#[tokio::test(start_paused = true)]
+async fn files_of_other_programs_are_neither_removed_nor_overwritten() {
+    const THEIRS: &[u8] = b"the notes of somebody else";
+    let (cluster, disk, contents) = four_backups().await;
+    let put = |name: &str| {
+        let file = disk.open(&Path::new(DIRECTORY).join(name), OpenMode::Create).expect("opens");
+        file.write_at(THEIRS, 0).expect("writes");
+    };
+    let names = [
+        "documents-000002-00007.psdb",
+        "documents-000005-00000.psdb",
+        "backup-000006.part",
+        "backup-last-empty.psdb",
+        "backup-000000.psdb",
+    ];
+    names.into_iter().for_each(put);
+
+    assert_eq!(backup(&cluster, &disk).await.expect("saves").number, 7);
+    let refused = prune(&cluster, &disk).keep(1).await.expect_err("it may be a manifest");
+    assert!(refused.to_string().contains(names[4]), "{refused}");
+    disk.remove(&Path::new(DIRECTORY).join(names[4])).expect("it is still there");
+    assert_eq!(prune(&cluster, &disk).keep(1).await.expect("prunes").removed, [1, 2, 3, 4]);
+
+    for name in &names[..4] {
+        let file = disk.open(&Path::new(DIRECTORY).join(name), OpenMode::Read).expect(name);
+        let mut bytes = vec![0; file.len().expect("has a size") as usize];
+        file.read_exact_at(&mut bytes, 0).expect("reads");
+        assert_eq!(bytes, THEIRS, "{name}");
+    }
+    let restored = Cluster::memory().await.expect("opens");
+    restore(&restored, &disk).await.expect("restores");
+    assert_eq!(content(&restored).await, contents[3]);
+}
