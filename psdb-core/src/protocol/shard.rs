@@ -212,8 +212,9 @@ pub enum ShardRequest {
         handle: u64,
         /// The cursor in the last answer.
         cursor: u64,
-        /// The digests of blocks that the client has. They are answered without their documents.
-        known: Vec<u64>,
+        /// The blocks that the client has, by database and digest. They are answered without their
+        /// documents.
+        known: Vec<(DatabaseId, u64)>,
     },
     /// Changes one document. The leader computes the change.
     Change {

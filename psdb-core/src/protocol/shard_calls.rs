@@ -187,7 +187,7 @@ calls! {
         = ShardRequest::Snapshot { handle, databases, saved };
         -> (Vec<DatabaseTotals>, u64)
         { ShardResponse::Snapshot { totals, cursor } => (totals, cursor) }
-    NextBlocks { handle: u64, cursor: u64, known: Vec<u64> }
+    NextBlocks { handle: u64, cursor: u64, known: Vec<(DatabaseId, u64)> }
         = ShardRequest::NextBlocks { handle, cursor, known };
         -> (Vec<DocumentBlock>, Option<u64>)
         { ShardResponse::Blocks { blocks, cursor } => (blocks, cursor) }

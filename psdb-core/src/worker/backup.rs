@@ -65,7 +65,7 @@ impl Core {
         &self,
         running: Running,
         mut scan: Box<SnapshotScan>,
-        known: Vec<u64>,
+        known: Vec<(DatabaseId, u64)>,
     ) -> Answer<ShardResponse> {
         let stop = running.stop();
         let work = move || {
@@ -84,7 +84,7 @@ impl SnapshotScan {
     /// The blocks of one answer, and whether they are the last ones.
     fn next_blocks(
         &mut self,
-        known: &[u64],
+        known: &[(DatabaseId, u64)],
         stop: &AtomicBool,
     ) -> Result<(Vec<DocumentBlock>, bool)> {
         let mut blocks = Vec::new();
@@ -100,7 +100,8 @@ impl SnapshotScan {
             let Some(mut block) = self.next_block()? else { return Ok((blocks, true)) };
 
             read_bytes += block.totals.bytes;
-            if known.contains(&block.totals.digest) {
+            // A copy of a database has blocks with the same digests.
+            if known.contains(&(block.totals.database, block.totals.digest)) {
                 block.documents = None;
             } else if sent_bytes > 0 && sent_bytes + block.totals.bytes > PAGE_BYTES as u64 {
                 self.held = Some(block);

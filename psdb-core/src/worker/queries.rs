@@ -33,7 +33,7 @@ use crate::query::{
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard, ShardView};
 use crate::storage::MAX_INLINE_BYTES;
-use crate::types::{DocumentId, Error, Result, ShardId, Value};
+use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, Value};
 
 /// The most results on one page.
 const PAGE_RESULTS: usize = 1_000;
@@ -78,12 +78,12 @@ impl Core {
     }
 
     /// Returns the next page of a query or of a backup, or the pending answer of an earlier
-    /// request. `known` are the digests of blocks that the client of a backup has.
+    /// request. `known` are the blocks that the client of a backup has.
     pub(super) async fn next_page(
         self: &Arc<Self>,
         shard: ShardId,
         (handle, cursor): (u64, u64),
-        known: Vec<u64>,
+        known: Vec<(DatabaseId, u64)>,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (work, running) = match self.cursors.resume((handle, cursor), shard)? {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use psdb_core::client::{Backup, IndexDefinition, Restore, UsersLeftOut};
+use psdb_core::client::{Backup, IndexDefinition, Restore, Retention, UsersLeftOut};
 use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
 use psdb_core::protocol::{AccessChange, AccessRules, Hidden, Right};
 use psdb_core::{Cluster, Document, Error};
@@ -288,6 +288,31 @@ async fn a_second_backup_writes_only_changes() {
         restore(&restored, &disk).number(number).await.expect("restores");
         assert_eq!(content(&restored).await, expected, "backup {number}");
     }
+}
+
+/// A copy and a resharded database have the blocks of their origin under another id.
+#[tokio::test(start_paused = true)]
+async fn equal_blocks_of_two_databases_are_both_saved() {
+    let (cluster, disk) = (Cluster::memory().await.expect("opens"), SimDisk::new());
+    let notes = cluster.client().create_database("notes").shards(1).await.expect("creates");
+    notes.enable_feed(Retention::default()).await.expect("enables");
+    let large = (0..20).map(|n| json!({"_id": format!("{n:02}"), "text": "x".repeat(270_000)}));
+    notes.insert_all(large).await.expect("inserts");
+    backup(&cluster, &disk).await.expect("saves");
+
+    let time = cluster.env().now();
+    cluster.env().sleep(Duration::from_secs(1)).await;
+    notes.delete_one(&"19".into()).await.expect("deletes");
+    assert_eq!(notes.copy_at(time, "before").await, Ok(20));
+    assert_eq!(backup(&cluster, &disk).await.expect("saves").documents, 39);
+    assert_restorable(&cluster, &disk, "after a copy").await;
+
+    // This backup finds the blocks of both in the file of an interrupted one.
+    disk.remove(&Path::new(DIRECTORY).join("backup-000002.psdb")).expect("removes");
+    notes.reshard(2).await.expect("reshards");
+    notes.reshard(1).await.expect("reshards");
+    assert_eq!(backup(&cluster, &disk).await.expect("continues").documents, 39);
+    assert_restorable(&cluster, &disk, "after a resharding").await;
 }
 
 /// A restore that was interrupted is completed by the next one. Until then no other restore and no

@@ -581,15 +581,17 @@ impl KnownBlocks {
         (found.totals == *totals).then(|| found.clone())
     }
 
-    /// The digests of the next blocks behind a position.
-    fn digests_after(&self, position: Option<(DatabaseId, DocumentId)>) -> Vec<u64> {
+    /// The databases and digests of the next blocks behind a position.
+    fn digests_after(&self, position: Option<(DatabaseId, DocumentId)>) -> Vec<(DatabaseId, u64)> {
         let next: Box<dyn Iterator<Item = &SavedBlock>> = match position {
             None => Box::new(self.0.values()),
             Some((database, last)) => {
                 Box::new(self.0.range((database, last, u64::MAX)..).map(|(_, block)| block))
             }
         };
-        next.take(KNOWN_PER_REQUEST).map(|block| block.totals.digest).collect()
+        next.take(KNOWN_PER_REQUEST)
+            .map(|block| (block.totals.database, block.totals.digest))
+            .collect()
     }
 }
 

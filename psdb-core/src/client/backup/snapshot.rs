@@ -77,13 +77,16 @@ impl ShardSnapshot {
         self.shard
     }
 
-    /// The next blocks; `None` behind the last ones. Blocks with a digest in `known` come without
-    /// their documents.
+    /// The next blocks; `None` behind the last ones. Blocks whose database and digest are in
+    /// `known` come without their documents.
     ///
     /// # Errors
     ///
     /// [`Error::CursorExpired`] and [`Error::Unavailable`] when the snapshot is lost.
-    pub(crate) async fn next(&mut self, known: Vec<u64>) -> Result<Option<Vec<DocumentBlock>>> {
+    pub(crate) async fn next(
+        &mut self,
+        known: Vec<(DatabaseId, u64)>,
+    ) -> Result<Option<Vec<DocumentBlock>>> {
         let Some(cursor) = self.cursor else { return Ok(None) };
         let handle = self.handle.number();
         let deadline = self.router.deadline(self.timeout);
