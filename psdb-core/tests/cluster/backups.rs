@@ -351,6 +351,29 @@ async fn an_interrupted_restore_continues() {
     assert_eq!(refused, Error::DatabaseExists { name: "notes".into() });
 }
 
+/// A resharding moves the documents that a running restore has written, and the restore follows.
+#[tokio::test(start_paused = true)]
+async fn a_restore_follows_a_resharding() {
+    let (source, disk) = (Cluster::memory().await.expect("opens"), SimDisk::new());
+    insert_large(&source).await;
+    backup(&source, &disk).await.expect("writes");
+
+    let target = three_and_three(921).start().await.expect("starts");
+    let (report, mut reported) = watch::channel(false);
+    let restoring = restore(&target, &disk).on_progress(move |_| {
+        report.send_replace(true);
+    });
+    let mut restoring = restoring.into_future();
+    tokio::select! {
+        biased;
+        _ = reported.wait_for(|has_begun| *has_begun) => {}
+        _ = &mut restoring => panic!("it ended before the resharding"),
+    }
+    target.new_client().database("notes").reshard(3).await.expect("reshards");
+    assert_eq!(restoring.await.expect("follows").documents, 400);
+    assert!(content(&target).await == content(&source).await);
+}
+
 /// Creates a user, as soon as the cluster can have one.
 async fn create_user(cluster: &Cluster, name: &str, password: &str, rights: &[&str]) {
     let rights = rights.iter().map(|right| Right::parse(right).expect("a right")).collect();

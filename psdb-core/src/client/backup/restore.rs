@@ -48,6 +48,8 @@ use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_data
 const BYTES_AT_ONCE: u64 = 4 << 20;
 /// How often the note is brought up to date.
 const NOTE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a restore begins again because one of its databases was resharded.
+const RESHARDINGS: usize = 10;
 
 /// A restore that is about to begin; await it.
 #[must_use = "a backup is restored when this is awaited"]
@@ -229,8 +231,16 @@ impl Restore {
         };
 
         let mut created = Vec::new();
-        if let Err(error) = self.fill(manifest, &databases, &mut unfinished, &mut created).await {
-            return Err(unfinished.failure(error, &created).await);
+        let mut reshardings = 0;
+        while let Err(error) = self.fill(manifest, &databases, &mut unfinished, &mut created).await
+        {
+            if !error.is_resharded() || reshardings == RESHARDINGS {
+                return Err(unfinished.failure(error, &created).await);
+            }
+            reshardings += 1;
+            for name in &names {
+                self.client.router.forget(name);
+            }
         }
         // An earlier call may have chosen their shards.
         let restored = self.client.databases_named(&names).await?;
@@ -556,7 +566,8 @@ async fn note_targets(
 ) -> Result<()> {
     let ids: Vec<DatabaseId> = targets.values().map(|target| target.info.id).collect();
     let note = &mut unfinished.note;
-    // A database may have been deleted and created again. Then no block counts as done.
+    // A database may have been deleted and created again, or resharded. Then no block counts as
+    // done.
     if note.is_abandoned || note.created.as_ref().is_some_and(|created| *created != ids) {
         note.blocks = 0;
     }

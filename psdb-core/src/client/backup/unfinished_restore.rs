@@ -20,8 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup::Manifest;
 use crate::client::{Client, Database, Problem, Stored};
-use crate::protocol::DatabaseInfo;
-use crate::protocol::calls;
+use crate::protocol::{DatabaseInfo, MigrationMark, calls};
 use crate::sorted::Sort as _;
 use crate::transport::BoxFuture;
 use crate::types::{Code, DatabaseId, DocumentId, Error, OwnDatabase, Result};
@@ -276,11 +275,21 @@ impl UnfinishedRestore {
         {
             return Ok(false);
         }
-        if self.note.created.as_ref().is_none_or(|created| created.contains(&database.id)) {
+        let Some(created) = &self.note.created else { return Ok(true) };
+
+        // A resharding gives a database a new id.
+        let router = &self.client.router;
+        let route =
+            router.fetch_route(&database.name, router.deadline(self.client.timeout)).await?;
+        if !route.has_had_id(database.id) {
+            return Ok(false);
+        }
+        if created.iter().any(|id| route.has_had_id(*id)) {
             return Ok(true);
         }
         // A restore notes the id of a database before it writes the first document.
-        Ok(self.client.database(&database.name).stats().await?.documents == 0)
+        Ok(MigrationMark::among(&route.info.indexes).is_none()
+            && self.client.database(&database.name).stats().await?.documents == 0)
     }
 
     /// The error of something that has to wait for this restore.

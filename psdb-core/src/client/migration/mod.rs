@@ -314,6 +314,11 @@ impl Migration {
         if let Some(restore) = UnfinishedRestore::find(&self.source).await?.first() {
             return Err(restore.refusal("a migration"));
         }
+        for restore in UnfinishedRestore::find(&self.target).await? {
+            if sources.iter().any(|source| restore.note.databases.contains(&source.info.name)) {
+                return Err(restore.refusal("a migration to this target"));
+            }
+        }
         if let Some(shards) = self.shards {
             check_shard_count(shards, self.target.shards().await?.len() as u32)?;
         }

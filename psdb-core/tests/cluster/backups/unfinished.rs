@@ -130,6 +130,48 @@ async fn an_unfinished_restore_is_abandoned() {
     assert_eq!(content(&cluster).await["notes"], content(&source).await["notes"]);
 }
 
+/// A database gets a new id with each resharding, and still belongs to its restore.
+#[tokio::test(start_paused = true)]
+async fn a_resharded_database_is_continued_or_abandoned() {
+    let (source, disk) = saved().await;
+    let notes = source.client().database("notes");
+    let first = notes.get(&"00".into()).await.expect("reads").expect("it exists");
+    for continues in [true, false] {
+        let cluster = three_and_three(951).start().await.expect("starts");
+        let (client, half) = (cluster.client(), cluster.client().database("notes"));
+        interrupt_restore(&client, &disk).await;
+        half.restore_encoded(vec![(None, first.encoded().clone())]).await.expect("stores");
+        half.reshard(3).await.expect("reshards");
+        half.reshard(2).await.expect("reshards");
+        assert!(problems(&cluster).await.contains(&of_notes()));
+
+        if continues {
+            restore(&cluster, &disk).await.expect("continues");
+            assert_eq!(content(&cluster).await, content(&source).await);
+        } else {
+            assert_eq!(client.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+            assert_eq!(names(&cluster).await, [""; 0]);
+        }
+        assert!(!problems(&cluster).await.contains(&of_notes()));
+    }
+}
+
+/// Neither side of a migration may have an unfinished restore of its databases.
+#[tokio::test(start_paused = true)]
+async fn a_migration_waits_for_an_unfinished_restore() {
+    let (source, disk) = saved().await;
+    let (whole, half) = (source.client(), Cluster::memory().await.expect("opens").client());
+    interrupt_restore(&half, &disk).await;
+    half.delete_database("notes").await.expect("deletes");
+    half.create_database("films").await.expect("creates");
+
+    for (from, to) in [(&whole, &half), (&half, &whole)] {
+        let refused = from.migration_to(to, "psdb://db1:1").copy().await.expect_err("it waits");
+        assert!(refused.to_string().contains("restore --abandon"), "{refused}");
+        assert_eq!(from.migrations().await, Ok(Vec::new()));
+    }
+}
+
 /// A user deletes a database of an unfinished restore, and creates another one of its name.
 #[tokio::test(start_paused = true)]
 async fn a_later_database_of_the_same_name_is_not_touched() {
