@@ -626,19 +626,20 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "backup",
-        "backup DIR | verify DIR [number=N] [in=SCRATCH] [check DATABASE LAMBDA] | prune DIR \
-         [keep=N] [older_than=AGE] [--yes]",
+        "backup DIR [--plain-text] | verify DIR [number=N] [in=SCRATCH] [check DATABASE LAMBDA] | \
+         prune DIR [keep=N] [older_than=AGE] [--yes]",
         "write a backup of all databases to a directory, verify one, or remove old ones",
         "The database serves meanwhile. Each shard is saved from a snapshot. The directory \
          can have earlier backups of the same cluster: then only documents in changed or damaged \
          blocks are written. A backup that was interrupted continues when the command is repeated. \
          It needs the permission 'read' for all databases. Without the permission 'cluster' it has \
          no users, and is partial. DIR can be s3://BUCKET/PREFIX, with AWS_ACCESS_KEY_ID, \
-         AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.\n\n\
+         AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL. The backup of an encrypted \
+         database needs --backup-key-file, or --plain-text.\n\n\
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
          has to match every document of a database. A large backup is restored into a \
-         temporary directory, or into the new directory SCRATCH. Either is deleted at the end.\n\n\
+         temporary directory, or into the new directory SCRATCH. It is deleted at the end.\n\n\
          'prune' keeps the newest N backups and those that are not older than AGE, and removes the \
          others permanently. The newest backup always stays.\n\n  \
          backup /backups/films\n  backup prune /backups/films keep=7 older_than=30d\n\
@@ -647,14 +648,15 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "restore",
-        "restore DIR [number=N] [shards=N] [DATABASE ...] | --abandon [--yes]",
+        "restore DIR [number=N] [shards=N] [DATABASE ...] [--plain-text] | --abandon [--yes]",
         "restore the newest backup of a directory, or backup N: all databases, or only some",
         "The databases must not exist yet. The cluster can have any number of nodes and shards. \
          A database keeps its number of shards, unless you give one. \
          Documents keep their versions and times. Users that are missing are added, unless you name \
          databases. It needs the permission 'admin' for all databases, or for the only one you \
          name. A restore that was interrupted continues when the command is repeated. --abandon \
-         ends it instead, and deletes the databases that it has created.\n\n  \
+         ends it instead, and deletes the databases that it has created. An encrypted backup needs \
+         an encrypted target, or --plain-text.\n\n  \
          restore /backups/films\n  restore /backups/films number=3 films\n  restore --abandon",
     ),
     topic("workers", "workers", "show the workers and how much data they have", ""),
@@ -721,7 +723,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
          interrupted command continues when it is repeated. It needs the permission 'admin' on \
          both sides. Users, locks, idempotency keys and feed tokens do not move.\n\n\
          The options are for the target: shards=N, ca=FILE, cert=FILE, key=FILE, user=NAME, \
-         password_file=FILE, token_file=FILE. So are variables such as PSDB_TARGET_PASSWORD.\n\n  \
+         password_file=FILE, token_file=FILE. So are variables such as PSDB_TARGET_PASSWORD. An \
+         encrypted source needs an encrypted target, or --plain-text.\n\n  \
          migrate psdbs://db1:50050 ca=ca.pem user=admin\n  \
          migrate switch psdbs://db1:50050 ca=ca.pem user=admin\n  migrate",
     ),

@@ -154,9 +154,16 @@ impl Files {
         }))
     }
 
-    fn backup(&self, py: Python<'_>, directory: PathBuf, key: Option<Key>) -> PyResult<Call> {
+    fn backup(
+        &self,
+        py: Python<'_>,
+        directory: PathBuf,
+        key: Option<Key>,
+        plain_text: bool,
+    ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let backup = client.backup_to(&directory).on_disk(backup_disk(&directory)?);
+            let backup = if plain_text { backup.plain_text() } else { backup };
             let done = key.into_iter().fold(backup, |it, key| it.key(key.0)).await?;
             let damaged = done.damaged_files.iter().map(|path| path.display().to_string());
             Ok(data!({
@@ -169,11 +176,11 @@ impl Files {
                 "written_bytes": done.written_bytes,
                 "damaged_files": damaged.collect::<Vec<_>>(),
                 "encrypted": done.is_encrypted,
-                "exposes_encrypted_data": done.exposes_encrypted_data,
             }))
         })
     }
 
+    #[allow(clippy::too_many_arguments, reason = "they are those of the method in Python")]
     fn restore(
         &self,
         py: Python<'_>,
@@ -182,10 +189,12 @@ impl Files {
         shards: Option<u32>,
         databases: Vec<String>,
         key: Option<Key>,
+        plain_text: bool,
     ) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let restore = client.restore_from(&directory).on_disk(backup_disk(&directory)?);
             let restore = restore.databases(databases);
+            let restore = if plain_text { restore.plain_text() } else { restore };
             let restore = key.into_iter().fold(restore, |it, key| it.key(key.0));
             let restore = shards.into_iter().fold(restore, psdb::client::Restore::shards);
             let done = number.into_iter().fold(restore, psdb::client::Restore::number).await?;

@@ -28,15 +28,21 @@ def test_a_second_opening_needs_the_key_and_takes_over_after_a_rotation(tmp_path
 def test_a_backup_has_its_own_key(tmp_path):
     with psdb.open(tmp_path / "data", key=KEY) as client:
         client.create("notes").insert({})
-        with pytest.warns(UserWarning, match="no key"):
+        with pytest.raises(psdb.InvalidArgument, match="plain_text"):
             client.backup(tmp_path / "plain")
+        assert not (tmp_path / "plain").exists()
+        assert not client.backup(tmp_path / "plain", plain_text=True)["encrypted"]
+        assert psdb.verify_backup(tmp_path / "plain", number=1)["databases"] == {"notes": 1}
         assert client.backup(tmp_path / "b", key="battery staple")["encrypted"]
     with pytest.raises(psdb.WrongKey):
         psdb.verify_backup(tmp_path / "b", key=KEY)
     assert psdb.verify_backup(tmp_path / "b", key="battery staple")["databases"] == {"notes": 1}
     assert psdb.prune_backups(tmp_path / "b", keep=1, key="battery staple")["kept"] == [1]
     with psdb.memory() as client:
-        assert client.restore(tmp_path / "b", key="battery staple")["documents"] == 1
+        with pytest.raises(psdb.InvalidArgument, match="plain_text"):
+            client.restore(tmp_path / "b", key="battery staple")
+        restored = client.restore(tmp_path / "b", key="battery staple", plain_text=True)
+        assert restored["documents"] == 1
 
 
 def test_an_empty_key_does_not_turn_encryption_off(tmp_path):

@@ -99,7 +99,13 @@ async fn encrypted_backups_are_incremental_and_exact_also_after_pruning() {
     let pruning = Cluster::prune_backups(URL).on_disk(server.disk()).key(key.clone()).keep(1);
     assert_eq!(pruning.await.expect("prunes").removed, [1, 2]);
     let restored = Cluster::memory().await.expect("starts");
-    restored.restore_from(URL).on_disk(server.disk()).key(key).await.expect("restores");
+    restored
+        .restore_from(URL)
+        .on_disk(server.disk())
+        .key(key)
+        .plain_text()
+        .await
+        .expect("restores");
     assert_eq!(add_films(&restored.client(), 0).await, films);
 
     for name in server.disk().list(Path::new(URL)).expect("lists") {

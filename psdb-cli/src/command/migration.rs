@@ -31,4 +31,6 @@ pub(crate) struct MigrationTarget {
     /// Empty for all.
     pub(crate) databases: Vec<String>,
     pub(crate) shards: Option<u32>,
+    /// Whether it may lack encryption, although the source has it.
+    pub(crate) plain_text: bool,
 }

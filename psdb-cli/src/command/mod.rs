@@ -214,6 +214,7 @@ pub(crate) enum SystemShell {
 pub(crate) enum Backup {
     Write {
         directory: String,
+        plain_text: bool,
     },
     /// Restores the newest backup, or the one with a number: all databases, or only some.
     Restore {
@@ -221,6 +222,7 @@ pub(crate) enum Backup {
         number: Option<u64>,
         shards: Option<u32>,
         databases: Vec<String>,
+        plain_text: bool,
     },
     /// Abandons a restore that is not complete.
     Abandon {

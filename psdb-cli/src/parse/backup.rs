@@ -9,12 +9,16 @@ impl Parser<'_> {
         if self.flag("verify")? {
             return Ok(Backup::Verify(self.verify()?));
         }
+        let plain_text = self.flag("--plain-text")?;
         let directory = self.path("a directory")?;
+        if plain_text || self.flag("--plain-text")? {
+            return Ok(Backup::Write { directory, plain_text: true });
+        }
         // The word alone is the name of a directory.
         if directory == "prune" && !self.tokens.is_empty() {
             return Ok(Backup::Prune(self.prune()?));
         }
-        Ok(Backup::Write { directory })
+        Ok(Backup::Write { directory, plain_text })
     }
 
     fn prune(&mut self) -> Parsed<Prune> {
@@ -68,6 +72,7 @@ impl Parser<'_> {
         if self.flag("--abandon")? {
             return Ok(Backup::Abandon { yes: self.flag("--yes")? });
         }
+        let mut plain_text = self.flag("--plain-text")?;
         let directory = self.path("the directory of a backup")?;
         let mut chosen = None;
         let mut shards = None;
@@ -79,9 +84,10 @@ impl Parser<'_> {
                     let count = u32::try_from(number("shards", value)?).unwrap_or(u32::MAX);
                     once(&mut shards, count, "'shards'")?;
                 }
+                None if word == "--plain-text" => plain_text = true,
                 _ => databases.push(word.to_string()),
             }
         }
-        Ok(Backup::Restore { directory, number: chosen, shards, databases })
+        Ok(Backup::Restore { directory, number: chosen, shards, databases, plain_text })
     }
 }

@@ -4,8 +4,8 @@ use super::resharding::shard_count;
 use super::{Parsed, Parser, once};
 use crate::command::{Migrate, MigrationTarget};
 
-const OPTIONS: &str = "shards=N, ca=FILE, cert=FILE, key=FILE, user=NAME, password_file=FILE and \
-                       token_file=FILE";
+const OPTIONS: &str = "shards=N, ca=FILE, cert=FILE, key=FILE, user=NAME, password_file=FILE, \
+                       token_file=FILE and --plain-text";
 
 impl Parser<'_> {
     pub(super) fn migrate(&mut self) -> Parsed<Migrate> {
@@ -20,6 +20,7 @@ impl Parser<'_> {
         while let Some(word) = self.tokens.word()? {
             match word.split_once('=') {
                 None if word == "--yes" => yes = true,
+                None if word == "--plain-text" => target.plain_text = true,
                 None if word == "--force" && is_undo => is_forced = true,
                 _ if word.contains("://") => once(&mut url, word.to_string(), "the target")?,
                 None if word.starts_with("--") => {

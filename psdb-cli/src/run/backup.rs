@@ -30,9 +30,11 @@ const PARTIAL: &str =
 impl Runner {
     pub(super) async fn backup(&mut self, backup: Backup) -> Done {
         match backup {
-            Backup::Write { directory } => self.write_backup(&directory).await,
-            Backup::Restore { directory, number, shards, databases } => {
-                self.restore(&directory, number, shards, databases).await
+            Backup::Write { directory, plain_text } => {
+                self.write_backup(&directory, plain_text).await
+            }
+            Backup::Restore { directory, number, shards, databases, plain_text } => {
+                self.restore(&directory, number, shards, databases, plain_text).await
             }
             Backup::Abandon { .. } => self.abandon_restore().await,
             Backup::Verify(trial) => verify(&mut self.output, &trial, &self.backup_key).await,
@@ -40,7 +42,7 @@ impl Runner {
         }
     }
 
-    async fn write_backup(&mut self, directory: &str) -> Done {
+    async fn write_backup(&mut self, directory: &str, plain_text: bool) -> Done {
         // An empty backup would pass for a good one until the day when it is needed.
         if let Some(missing) = self.connection.missing_directory() {
             let error = io::Error::new(ErrorKind::NotFound, "the data directory does not exist");
@@ -51,17 +53,12 @@ impl Runner {
         let key = place.key(&self.backup_key).await?;
         let backup = self.client().backup_to(place.path).on_disk(place.disk);
         let backup = key.into_iter().fold(backup, psdb::client::Backup::key);
+        let backup = if plain_text { backup.plain_text() } else { backup };
         let backup = backup.on_progress(move |now| {
             report.send_replace(now);
         });
         let done = show(&mut self.output, "saved", progress, backup.into_future()).await?;
 
-        if done.exposes_encrypted_data {
-            self.output.note(
-                "warning: the database is encrypted, but this backup is not; for an encrypted one \
-                 use --backup-key-file and a new directory",
-            );
-        }
         let damaged: Vec<String> =
             done.damaged_files.iter().map(|file| file.display().to_string()).collect();
         for file in &damaged {
@@ -102,7 +99,6 @@ impl Runner {
             ("spread_ms", millis(done.spread)),
             ("took_ms", millis(done.took)),
             ("encrypted", Json::Bool(done.is_encrypted)),
-            ("exposes_encrypted_data", Json::Bool(done.exposes_encrypted_data)),
         ];
         self.output.answer("backup", &text, fields)
     }
@@ -113,6 +109,7 @@ impl Runner {
         number: Option<u64>,
         shards: Option<u32>,
         databases: Vec<String>,
+        plain_text: bool,
     ) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
         let place = BackupPlace::existing(directory).await?;
@@ -123,6 +120,7 @@ impl Runner {
         let restore = self.client().restore_from(place.path).on_disk(place.disk);
         let restore = restore.databases(databases);
         let restore = key.into_iter().fold(restore, psdb::client::Restore::key);
+        let restore = if plain_text { restore.plain_text() } else { restore };
         let mut restore = restore.on_progress(move |now| {
             report.send_replace(now);
         });

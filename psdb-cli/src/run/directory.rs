@@ -92,6 +92,10 @@ impl Runner {
             // Sorting would read the whole file.
             import.options.sort = false;
         }
+        if let Command::Backup(Backup::Restore { plain_text, .. }) = &mut command {
+            // The trial has no key, but stands for a directory that may get one.
+            *plain_text |= settings.keys.data.encrypts_new_directory()?;
+        }
         let mut output = Output::new(settings, Box::new(io::sink()), Box::new(io::sink()));
         // This format never writes to the screen.
         output.set_format(Format::Json);

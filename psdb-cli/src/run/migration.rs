@@ -47,7 +47,11 @@ impl Runner {
         let connected = connector.options(options).connect().await.map_err(|error| {
             Failure::Database { error, lambda: None, hint: Some(OF_TARGET), is_write: false }
         })?;
-        let migration = source.migration_to(&connected, &target.url).databases(target.databases);
+        let mut migration =
+            source.migration_to(&connected, &target.url).databases(target.databases);
+        if target.plain_text {
+            migration = migration.plain_text();
+        }
         Ok(target.shards.into_iter().fold(migration, Migration::shards))
     }
 
@@ -80,7 +84,6 @@ impl Runner {
             ("staying", names(&done.staying)),
             ("documents", done.documents.into()),
             ("bytes", done.bytes.into()),
-            ("exposes_encrypted_data", Json::Bool(done.exposes_encrypted_data)),
             ("pause_ms", (done.pause.as_millis() as u64).into()),
             ("took_ms", (done.took.as_millis() as u64).into()),
         ];
@@ -92,9 +95,6 @@ impl Runner {
         if !done.staying.is_empty() {
             self.output
                 .note(&format!("note: these databases stay here: {}", done.staying.join(", ")));
-        }
-        if done.exposes_encrypted_data {
-            self.output.note("warning: the source is encrypted, but the target is not");
         }
     }
 

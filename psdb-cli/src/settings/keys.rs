@@ -88,6 +88,11 @@ impl KeySource {
         self.by_flag.is_some() || self.is_required
     }
 
+    /// Whether a new directory gets this key.
+    pub(crate) fn encrypts_new_directory(&self) -> Result<bool, Failure> {
+        Ok(self.is_required || self.given()?.is_some())
+    }
+
     /// Returns the key for a directory, and asks for it if that needs one and none is given.
     pub(crate) async fn key_of(&self, directory: &Path) -> Result<Option<EncryptionKey>, Failure> {
         self.key_for(directory, encryption::is_encrypted(directory)).await

@@ -24,13 +24,17 @@ fn a_directory_and_its_backup_need_their_keys() {
         ("--data-dir @d --encryption-key-file @new status", 0, r#"true,"rotating":false"#),
         ("--encryption-key-file @new check --repair @d", 0, ""),
         ("--encryption-key-file @new -d notes export --offline @d", 0, "4711"),
-        ("--data-dir @d --encryption-key-file @new backup @plain", 0, "this backup is not"),
+        ("--data-dir @d --encryption-key-file @new backup @plain", 2, "--backup-key-file"),
+        ("--data-dir @d --encryption-key-file @new backup @plain --plain-text", 0, r#""number":1"#),
         ("--data-dir @d --encryption-key-file @new --backup-key-file @saved backup @b", 0, ""),
         ("backup verify @b", 1, "--backup-key-file or in PSDB_BACKUP_KEY"),
         ("--backup-key-file @saved backup verify @b in=@trial", 0, r#""documents":1"#),
         ("--backup-key-file @saved key rotate @b --keep-key", 0, r#""data_key":2"#),
         ("--backup-key-file @saved backup prune @b keep=1", 0, ""),
-        ("--data-dir @e --backup-key-file @saved restore @b", 0, r#""documents":1"#),
+        ("--data-dir @f --backup-key-file @saved restore @b", 2, "--plain-text"),
+        // The refusal has not created a plain directory, so its advice can be followed.
+        ("--data-dir @f --backup-key-file @saved --encryption-key-file @new restore @b", 0, ""),
+        ("--data-dir @e --backup-key-file @saved restore @b --plain-text", 0, r#""documents":1"#),
         ("--data-dir @e --encryption-key-file @new list", 1, "not encrypted"),
     ] {
         let folder = format!("{}/", place.path().display());

@@ -206,7 +206,8 @@ impl VerifyBackup {
 
     async fn restore(&mut self, cluster: &Cluster, manifest: &Manifest) -> Result<VerifiedBackup> {
         let mut restore = cluster.restore_from(&self.directory).number(manifest.number);
-        restore = restore.on_disk(self.disk.clone()).without_expiry();
+        // The trial is in memory, or has the key of the backup.
+        restore = restore.on_disk(self.disk.clone()).without_expiry().plain_text();
         restore = self.key.iter().cloned().fold(restore, Restore::key);
         if let Some(report) = self.report.take() {
             restore = restore.on_progress(report);

@@ -236,14 +236,24 @@ async fn power_may_fail_at_each_step_of_a_creation_or_a_rotation() -> Result<()>
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_has_its_own_key_or_a_warning() -> Result<()> {
+async fn a_backup_has_its_own_key_unless_plain_text_is_asked_for() -> Result<()> {
     let source = open(&closed_directory(Some("one"), 60).await?, "one").await?;
     let disk = SimDisk::new();
     let save = |to: &str| source.client().backup_to(to).on_disk(Arc::new(disk.clone()));
-    assert!(save("/plain").await?.exposes_encrypted_data);
-    let first = save("/b").key(key("two")).await?;
-    assert!(first.is_encrypted && !first.exposes_encrypted_data);
-    for refused in [save("/b"), save("/b").key(key("one")), save("/plain").key(key("two"))] {
+    assert_needs_option(save("/plain").await);
+    assert!(!disk.exists(Path::new("/plain")));
+    assert!(!save("/plain").plain_text().await?.is_encrypted);
+    assert!(save("/b").key(key("two")).await?.is_encrypted);
+
+    // The keys of a directory are not replaced, even if it has nothing else.
+    disk.create_dir_all(Path::new("/keys")).expect("creates");
+    put(&disk, "/keys/data-keys", &content(&disk, "/b/data-keys"));
+    for refused in [
+        save("/b").plain_text(),
+        save("/b").key(key("one")),
+        save("/plain").key(key("two")),
+        save("/keys").key(key("one")),
+    ] {
         assert!(matches!(refused.await, Err(Error::WrongKey { .. })));
     }
 
@@ -258,8 +268,59 @@ async fn a_backup_has_its_own_key_or_a_warning() -> Result<()> {
     for refused in [restore(), restore().key(key("two"))] {
         assert!(matches!(refused.await, Err(Error::WrongKey { .. })));
     }
-    restore().key(key("three")).await?;
+    assert_needs_option(restore().key(key("three")).await);
+    assert_eq!(target.client().database_names().await?, []);
+    assert_eq!(target.client().abandon_restore().await?, None);
+    restore().key(key("three")).plain_text().await?;
     assert_eq!(count(&target).await?, 60);
-    assert!(!target.client().backup_to("/c").on_disk(Arc::new(disk)).await?.exposes_encrypted_data);
+
+    let encrypted = open(&SimDisk::new(), "four").await?;
+    encrypted.client().restore_from("/b").on_disk(Arc::new(disk)).key(key("three")).await?;
+    assert_eq!(count(&encrypted).await?, 60);
+    Ok(())
+}
+
+#[track_caller]
+fn assert_needs_option(result: Result<impl std::fmt::Debug>) {
+    let Err(Error::InvalidRequest { reason }) = result else { panic!("{result:?}") };
+    assert!(reason.contains("--plain-text") && reason.contains("-key-file"), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_migration_to_plain_text_has_to_be_asked_for() -> Result<()> {
+    let source = open(&closed_directory(Some("one"), 3).await?, "one").await?;
+    let to = |target: &Cluster| source.client().migration_to(&target.client(), "psdb://db1:1");
+    let plain = three_and_three(1).start().await?;
+    assert_needs_option(to(&plain).copy().await);
+    assert_eq!(plain.client().database_names().await?, []);
+    assert_eq!(source.client().migrations().await?, []);
+    assert_eq!(to(&plain).plain_text().copy().await?.documents, 3);
+    assert_needs_option(to(&plain).switch().await);
+    to(&plain).undo().await?;
+
+    // A worker that does not answer may be plain.
+    let encrypted = three_and_three(2).key(key("two")).start().await?;
+    encrypted.crash("worker-1").await?;
+    let unknown = to(&encrypted).copy().await;
+    assert!(matches!(unknown, Err(Error::Unavailable { .. })), "{unknown:?}");
+    encrypted.restart("worker-1").await?;
+    assert_eq!(to(&encrypted).copy().await?.documents, 3);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_is_plain_only_if_a_replica_of_each_shard_says_so() -> Result<()> {
+    let cluster = three_and_three(3).start().await?;
+    write(&cluster, 3).await?;
+    let disk = SimDisk::new();
+    let save = |to: &str| cluster.client().backup_to(to).on_disk(Arc::new(disk.clone()));
+    cluster.crash("worker-1").await?;
+    assert_eq!(save("/first").await?.documents, 3);
+
+    cluster.crash("worker-2").await?;
+    cluster.crash("worker-3").await?;
+    let unknown = save("/second").await.expect_err("no worker answers");
+    assert!(unknown.is_retryable() && unknown.to_string().contains("--plain-text"), "{unknown}");
+    assert!(!disk.exists(Path::new("/second")));
     Ok(())
 }

@@ -24,7 +24,6 @@ from ._reports import (
 from ._runner import need_async, need_blocking, nothing
 from ._transaction import Scope, Snapshot, Transaction, run_until_it_counts
 from ._users import Users
-from ._warnings import warn
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -139,17 +138,20 @@ class Client(Scope):
         return self._run(files.import_file(None, [path], import_options(options), copies))
 
     def backup(
-        self, directory: Path, *, key: str | bytes | None = None, key_file: Path | None = None
+        self,
+        directory: Path,
+        *,
+        key: str | bytes | None = None,
+        key_file: Path | None = None,
+        plain_text: bool = False,
     ) -> BackupReport:
         """Adds a consistent backup of all databases to a directory, while others write.
 
-        The directory can be the string "s3://BUCKET/PREFIX". The backup is encrypted only with a
-        `key` or `key_file` of its own.
+        The directory can be the string "s3://BUCKET/PREFIX". The backup is encrypted with a `key`
+        or `key_file` of its own. An encrypted database needs one, or `plain_text=True`.
         """
-        return self._run(
-            _native.Files(self._client).backup(directory, native_key(key, key_file)),
-            _warn_if_exposed,
-        )
+        files = _native.Files(self._client)
+        return self._run(files.backup(directory, native_key(key, key_file), plain_text))
 
     def restore(
         self,
@@ -160,14 +162,16 @@ class Client(Scope):
         shards: int | None = None,
         key: str | bytes | None = None,
         key_file: Path | None = None,
+        plain_text: bool = False,
     ) -> RestoreReport:
         """Restores some databases or all, from the backup with this number or the newest.
 
-        Each database gets `shards` shards, or as many as it had.
+        Each database gets `shards` shards, or as many as it had. An encrypted backup needs an
+        encrypted target, or `plain_text=True`.
         """
-        files = _native.Files(self._client)
+        files, secret = _native.Files(self._client), native_key(key, key_file)
         return self._run(
-            files.restore(directory, number, shards, several(databases), native_key(key, key_file))
+            files.restore(directory, number, shards, several(databases), secret, plain_text)
         )
 
     def abandon_restore(self) -> list[str]:
@@ -291,9 +295,3 @@ class Cluster(Client):
     def heal(self) -> None:
         """Ends all faults of the network, and all pauses."""
         return self._run(_native.Faults(self._client).heal(), nothing)
-
-
-def _warn_if_exposed(backup: BackupReport) -> BackupReport:
-    if backup["exposes_encrypted_data"]:
-        warn("the database is encrypted, but its backup has no key", UserWarning)
-    return backup

@@ -223,7 +223,7 @@ class Files:
         format: str | None,
         for_spreadsheets: bool,
     ) -> Call: ...
-    def backup(self, directory: _Path, key: Key | None) -> Call: ...
+    def backup(self, directory: _Path, key: Key | None, plain_text: bool) -> Call: ...
     def restore(
         self,
         directory: _Path,
@@ -231,6 +231,7 @@ class Files:
         shards: int | None,
         databases: list[str],
         key: Key | None,
+        plain_text: bool,
     ) -> Call: ...
     def abandon_restore(self) -> Call: ...
 

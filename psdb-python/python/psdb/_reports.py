@@ -278,7 +278,6 @@ class BackupReport(TypedDict):
     written_bytes: int
     damaged_files: list[str]
     encrypted: bool
-    exposes_encrypted_data: bool
 
 
 class RestoreReport(TypedDict):

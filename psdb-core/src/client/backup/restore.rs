@@ -26,10 +26,10 @@ use bytes::Bytes;
 use futures_util::future::{join, try_join_all};
 
 use super::save::{BackupProgress, Report};
-use super::saved_tokens;
 use super::saved_users::{self, UsersLeftOut};
 use super::snapshot::totals_of;
 use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
+use super::{plain_text, saved_tokens};
 use crate::backup::{self, Manifest, SavedBackup, SavedBlock, SavedDatabase};
 use crate::client::database::shard_of;
 use crate::client::route::map_cache::Route;
@@ -58,6 +58,7 @@ pub struct Restore {
     directory: PathBuf,
     disk: Arc<dyn Disk>,
     key: Option<EncryptionKey>,
+    allows_plain_text: bool,
     number: Option<u64>,
     databases: Vec<String>,
     shards: Option<u32>,
@@ -129,6 +130,7 @@ impl Client {
             directory: directory.as_ref().to_owned(),
             disk: Arc::new(RealDisk::new()),
             key: None,
+            allows_plain_text: false,
             number: None,
             databases: Vec::new(),
             shards: None,
@@ -151,6 +153,13 @@ impl Restore {
     /// Sets the key of an encrypted backup.
     pub fn key(mut self, key: EncryptionKey) -> Restore {
         self.key = Some(key);
+        self
+    }
+
+    /// Allows an encrypted backup to be restored into a database that is not encrypted, such as
+    /// one in memory. Otherwise that is refused with [`Error::InvalidRequest`].
+    pub fn plain_text(mut self) -> Restore {
+        self.allows_plain_text = true;
         self
     }
 
@@ -212,6 +221,9 @@ impl Restore {
         let databases = self.chosen(manifest)?;
         let names: Vec<String> = databases.iter().map(|database| database.name.clone()).collect();
         names.iter().try_for_each(|name| validate_database_name(name))?;
+        if self.disk.keyring().is_some() && !self.allows_plain_text {
+            plain_text::check_restore(&self.client).await?;
+        }
         let existing = self.client.shards().await?.len() as u32;
         if self.shards.is_some_and(|shards| shards == 0 || existing > 0 && shards > existing) {
             let reason = format!("a database can have 1 to {existing} shards in this cluster");

@@ -28,25 +28,20 @@ use tokio::sync::Semaphore;
 
 use super::snapshot::ShardSnapshot;
 use super::unfinished_restore::{UnfinishedRestore, denied_as};
-use super::{saved_tokens, saved_users};
+use super::{plain_text, saved_tokens, saved_users};
 use crate::backup::{
     BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
     is_s3_url,
 };
 use crate::client::Client;
 use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
-use crate::codec::{PageKey, digest, frame};
+use crate::codec::{PageKey, digest};
 use crate::env::{Disk, EncryptionKey, RealDisk};
 use crate::protocol::calls;
-use crate::protocol::{
-    DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MasterRequest, MasterResponse,
-    NodeCheck, Reply, shard_calls,
-};
-use crate::sorted::{Sort as _, SortedMap, SortedSet};
-use crate::transport::Service;
+use crate::protocol::{DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, shard_calls};
+use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{
-    DatabaseId, DocumentId, Error, GroupId, Outcome, PlantedBug, Result, ShardId, Timestamp,
-    is_planted,
+    DatabaseId, DocumentId, Error, Outcome, PlantedBug, Result, ShardId, Timestamp, is_planted,
 };
 
 /// From how many shards documents are read at the same time. The others keep their snapshots.
@@ -68,6 +63,7 @@ pub struct Backup {
     /// `None` is the disk of this machine.
     disk: Option<Arc<dyn Disk>>,
     key: Option<EncryptionKey>,
+    allows_plain_text: bool,
     report: Report,
 }
 
@@ -112,8 +108,6 @@ pub struct BackupSummary {
     pub took: Duration,
     /// Whether it is encrypted.
     pub is_encrypted: bool,
-    /// Whether it is not, although a worker encrypts these documents.
-    pub exposes_encrypted_data: bool,
 }
 
 /// Who wants to know the progress.
@@ -145,8 +139,9 @@ impl Client {
     /// # Errors
     ///
     /// Awaiting it returns [`Error::InvalidRequest`] when the directory has other files and no
-    /// backup, or belongs to another cluster, [`Error::DirectoryInUse`] when another backup is
-    /// written to it,
+    /// backup, or belongs to another cluster, or when the database is encrypted and the backup has
+    /// neither [`Backup::key`] nor [`Backup::plain_text`],
+    /// [`Error::DirectoryInUse`] when another backup is written to the directory,
     /// [`Error::PermissionDenied`] without the permission `read` for all databases,
     /// [`Error::NotReady`] when a restore is not complete, [`Error::Storage`] when the disk is full
     /// or fails, [`Error::Unavailable`] with the shard that did not answer.
@@ -156,24 +151,9 @@ impl Client {
             directory: directory.as_ref().to_owned(),
             disk: None,
             key: None,
+            allows_plain_text: false,
             report: Report::default(),
         }
-    }
-
-    /// Whether a worker that answers is encrypted.
-    pub(crate) async fn is_encrypted(&self) -> bool {
-        let shards = self.shards().await.unwrap_or_default();
-        let workers: SortedSet<_> = shards.iter().flat_map(|shard| &shard.replicas).collect();
-        let body = frame::encode(&MasterRequest::IsEncrypted);
-        let router = &self.router;
-        let asked: Vec<_> = workers
-            .into_iter()
-            .map(|at| {
-                router.ask_node(at, Service::Master, GroupId::METADATA, &body, NodeCheck::TIMEOUT)
-            })
-            .collect();
-        let replies = join_all(asked).await;
-        replies.iter().any(|it| matches!(it, Some(Reply::Done(MasterResponse::IsEncrypted(true)))))
     }
 }
 
@@ -190,6 +170,12 @@ impl Backup {
     /// Encrypts the backup. All backups of a directory have the key of the first one, or none.
     pub fn key(mut self, key: EncryptionKey) -> Backup {
         self.key = Some(key);
+        self
+    }
+
+    /// Allows a backup without a key, although the database is encrypted.
+    pub fn plain_text(mut self) -> Backup {
+        self.allows_plain_text = true;
         self
     }
 
@@ -220,6 +206,9 @@ impl Backup {
         let key = router.page_key(router.deadline(self.client.timeout)).await?;
         // A backup that is refused leaves the directory as it is.
         self.check_possible().await?;
+        if self.key.is_none() && !self.allows_plain_text {
+            plain_text::check_backup(&self.client).await?;
+        }
 
         let mut deleted = 0;
         loop {
@@ -235,12 +224,7 @@ impl Backup {
                 Ok(summary) => {
                     let took = router.env().instant().elapsed_since(begun);
                     self.client.note_backup(took).await;
-                    let exposes_encrypted_data =
-                        self.key.is_none() && self.client.is_encrypted().await;
-                    if exposes_encrypted_data {
-                        tracing::warn!("the database is encrypted, but its backup has no key");
-                    }
-                    return Ok(BackupSummary { took, exposes_encrypted_data, ..summary });
+                    return Ok(BackupSummary { took, ..summary });
                 }
             }
         }
@@ -298,7 +282,6 @@ impl Backup {
             spread: manifest.spread,
             took: Duration::ZERO,
             is_encrypted: self.key.is_some(),
-            exposes_encrypted_data: false,
         };
         // No document of the backup has a token that was granted after this.
         let tokens = saved_tokens::read(&self.client).await?;

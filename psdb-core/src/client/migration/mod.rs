@@ -29,8 +29,8 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 
 use super::backup::save::{BackupProgress, Report, cluster_number};
-use super::backup::saved_tokens;
 use super::backup::unfinished_restore::UnfinishedRestore;
+use super::backup::{plain_text, saved_tokens};
 use super::{Client, Retention};
 use crate::protocol::{
     DatabaseInfo, Definition, IndexDefinition, MigrationMark, MigrationPhase, Role, calls,
@@ -58,6 +58,7 @@ pub struct Migration {
     address: String,
     databases: Vec<String>,
     shards: Option<u32>,
+    allows_plain_text: bool,
     report: Report,
 }
 
@@ -73,8 +74,6 @@ pub struct MigrationSummary {
     pub documents: u64,
     /// How many bytes these have in encoded form.
     pub bytes: u64,
-    /// Whether a worker of the source encrypts these documents, and none of the target does.
-    pub exposes_encrypted_data: bool,
     /// For how long neither side has accepted writes in this call; zero for a copy.
     pub pause: Duration,
     /// How long it took.
@@ -135,6 +134,7 @@ impl Client {
             address: address.to_owned(),
             databases: Vec::new(),
             shards: None,
+            allows_plain_text: false,
             report: Report::default(),
         }
     }
@@ -166,6 +166,13 @@ impl Migration {
     /// as many as a new database.
     pub fn shards(mut self, shards: u32) -> Migration {
         self.shards = Some(shards);
+        self
+    }
+
+    /// Allows a copy and a switch to a target that is not encrypted, although the source is.
+    /// Otherwise they are refused with [`Error::InvalidRequest`].
+    pub fn plain_text(mut self) -> Migration {
+        self.allows_plain_text = true;
         self
     }
 
@@ -332,6 +339,10 @@ impl Migration {
         for source in sources {
             source.check_permission().await?;
         }
+        // After the commit the target has all documents, and a refusal would only prolong the pause.
+        if !self.allows_plain_text && !sources.iter().all(Marked::has_switched) {
+            plain_text::check_migration(&self.source, &self.target).await?;
+        }
         for source in sources.iter().filter(|source| source.mark().is_none()) {
             check_complete(&source.info)?;
             if let Some(found) = self.find_copy(source.name()).await? {
@@ -409,8 +420,6 @@ impl Migration {
             staying: names_of(&staying),
             documents: mirrors.iter().map(|mirror| mirror.totals.documents).sum(),
             bytes: mirrors.iter().map(|mirror| mirror.totals.bytes).sum(),
-            exposes_encrypted_data: self.source.is_encrypted().await
-                && !self.target.is_encrypted().await,
             pause,
             took,
         })
