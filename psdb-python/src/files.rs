@@ -170,6 +170,7 @@ impl Files {
                 "number": done.number,
                 "partial": done.is_partial,
                 "databases": done.databases,
+                "moved_databases": done.moved_databases,
                 "users": done.users,
                 "documents": done.documents,
                 "bytes": done.bytes,

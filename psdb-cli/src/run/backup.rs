@@ -68,6 +68,13 @@ impl Runner {
             ));
         }
 
+        if !done.moved_databases.is_empty() {
+            self.output.note(&format!(
+                "note: the backup leaves out what has moved to another cluster: {}",
+                done.moved_databases.join(", ")
+            ));
+        }
+
         let users = match done.users {
             None => PARTIAL.to_owned(),
             Some(0) => String::new(),
@@ -91,6 +98,7 @@ impl Runner {
             ("number", done.number.into()),
             ("partial", Json::Bool(done.is_partial)),
             ("databases", done.databases.into()),
+            ("moved_databases", Json::List(done.moved_databases.iter().map(Json::text).collect())),
             ("users", done.users.map_or(Json::Null, Json::from)),
             ("documents", done.documents.into()),
             ("bytes", done.bytes.into()),

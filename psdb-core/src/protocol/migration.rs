@@ -30,7 +30,7 @@ pub enum MigrationPhase {
     Switching,
     /// The target has all its documents, but may not accept writes yet.
     Committed,
-    /// The target has it, and accepts writes.
+    /// The target has it, and accepts writes. It refuses reads too.
     Moved,
     /// It had moved, and that is being undone.
     Returning,
@@ -158,6 +158,19 @@ impl<'a> MigrationMark<'a> {
             }
         };
         Err(Error::NotReady { what: "changing this database".into(), reason: reason.into() })
+    }
+
+    /// Refuses a read of a source whose switch is complete, since its documents may be outdated.
+    /// Until then the switch itself has to read them.
+    pub(crate) fn check_accepts_reads(self) -> Result<()> {
+        if !matches!(self.phase, MigrationPhase::Moved | MigrationPhase::Returning) {
+            return Ok(());
+        }
+        let mut refusal = Error::moved(self.address);
+        if let Error::NotReady { what, .. } = &mut refusal {
+            *what = "using this database".into();
+        }
+        Err(refusal)
     }
 
     /// Checks an address, which errors will show.

@@ -1,6 +1,7 @@
 //! What a shard does while a database migrates to another cluster, or from one.
 //!
-//! The source refuses writes from the switch on. The copy takes only the batches of the migration.
+//! The source refuses writes from the switch on, and reads when that is complete. The copy takes
+//! only the batches of the migration.
 //!
 //! Invariant: while a database refuses writes, no document of it expires, and no transaction that
 //! has read or writes it gets a vote. A transaction that has its vote may still commit.
@@ -24,6 +25,11 @@ impl Database {
     /// Refuses a write if a migration forbids it.
     pub(super) fn check_accepts_writes(&self) -> Result<()> {
         self.migration_mark().map_or(Ok(()), MigrationMark::check_accepts_writes)
+    }
+
+    /// Refuses a read if it has moved to another cluster.
+    pub(super) fn check_accepts_reads(&self) -> Result<()> {
+        self.migration_mark().map_or(Ok(()), MigrationMark::check_accepts_reads)
     }
 }
 

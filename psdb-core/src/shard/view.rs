@@ -120,6 +120,23 @@ impl ShardView {
         Ok(view)
     }
 
+    /// As [`ShardView::served`], for a read of documents or changes. A migration may refuse it.
+    pub(crate) fn readable(&self, id: DatabaseId) -> Result<DatabaseView> {
+        let view = self.served(id)?;
+        if id.is_hidden() {
+            self.check_accepts_reads(id)?;
+        } else {
+            view.database().check_accepts_reads()?;
+        }
+        Ok(view)
+    }
+
+    /// Refuses a read of a database that has moved to another cluster, or of its claims. One that
+    /// is not open passes.
+    pub(crate) fn check_accepts_reads(&self, id: DatabaseId) -> Result<()> {
+        self.0.databases.get(&id.visible()).map_or(Ok(()), |it| it.check_accepts_reads())
+    }
+
     /// One of its databases.
     ///
     /// # Errors

@@ -41,7 +41,7 @@ use crate::env::{Env, Instant};
 use crate::query::pipeline::PartRun;
 use crate::query::{Execution, Groups, GroupsInOrder, Skipped};
 use crate::shard::DatabaseView;
-use crate::types::{Address, Error, Result, ShardId};
+use crate::types::{Address, DatabaseId, Error, Result, ShardId};
 
 /// How long a cursor is kept that is neither read nor renewed.
 const CURSOR_TIMEOUT: Duration = Duration::from_mins(1);
@@ -81,6 +81,7 @@ pub(super) enum Resumed {
 
 struct Held {
     shard: ShardId,
+    database: Option<DatabaseId>,
     kept: Kept,
     stop: Arc<AtomicBool>,
     used: Instant,
@@ -97,6 +98,7 @@ enum Kept {
 pub(super) struct Place {
     key: Key,
     shard: ShardId,
+    database: Option<DatabaseId>,
     stop: Arc<AtomicBool>,
 }
 
@@ -121,6 +123,8 @@ pub(super) struct Cursors {
 /// A query while a request runs it. Dropping this stops the query, unless its cursor is kept.
 pub(super) struct Running {
     shard: ShardId,
+    /// The database that it reads for a client; `None` for other work, such as a backup.
+    database: Option<DatabaseId>,
     key: Key,
     stop: Arc<AtomicBool>,
     kept: bool,
@@ -163,7 +167,7 @@ impl Cursors {
         if let Kept::Answer(answer) = &found.kept {
             return Ok(Resumed::Answer(answer.clone()));
         }
-        let running = self.run(key, shard, found.stop.clone())?;
+        let running = self.run(key, shard, found.stop.clone())?.reading(found.database);
         let taken = held.remove(&key).map(|held| held.kept);
 
         // The client requests the next page, so it has the answers before. Drop them.
@@ -192,7 +196,7 @@ impl Cursors {
         running.insert(key, stop.clone());
         drop(running);
         let listed = Arc::new(Listed { key, all: self.running.clone() });
-        let running = Running { shard, key, stop, kept: false, listed };
+        let running = Running { shard, database: None, key, stop, kept: false, listed };
 
         // Check this after the query is listed: `close` first marks the handle as closed and then
         // stops the listed queries, so one of the two finds the other.
@@ -259,7 +263,7 @@ impl Cursors {
     }
 
     fn hold(&self, place: Place, kept: Kept) -> Result<()> {
-        let Place { key, shard, stop } = place;
+        let Place { key, shard, database, stop } = place;
         // Dropped after the lock, as in `forget`.
         let mut evicted = Vec::new();
         let mut held = self.held.lock();
@@ -274,7 +278,7 @@ impl Cursors {
         // `close` stops the running queries before it drops the held cursors. So if the handle is
         // closed at the same time, either the flag is set here, or `close` finds the cursor.
         if !stop.load(Ordering::Relaxed) {
-            held.insert(key, Held { shard, kept, stop, used: now, renewed: now });
+            held.insert(key, Held { shard, database, kept, stop, used: now, renewed: now });
         }
         Ok(())
     }
@@ -398,6 +402,17 @@ impl Running {
         self.shard
     }
 
+    /// Notes the database that it reads. Its cursor keeps that.
+    pub(super) fn reading(mut self, database: Option<DatabaseId>) -> Running {
+        self.database = database;
+        self
+    }
+
+    /// The database that it reads for a client.
+    pub(super) fn database(&self) -> Option<DatabaseId> {
+        self.database
+    }
+
     /// The flag that stops the query.
     pub(super) fn stop(&self) -> Arc<AtomicBool> {
         self.stop.clone()
@@ -405,7 +420,7 @@ impl Running {
 
     /// The key and stop flag of this query.
     pub(super) fn place(&self) -> Place {
-        Place { key: self.key, shard: self.shard, stop: self.stop.clone() }
+        Place { key: self.key, shard: self.shard, database: self.database, stop: self.stop.clone() }
     }
 
     fn is_stopped(&self) -> bool {

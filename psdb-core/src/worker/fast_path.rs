@@ -24,7 +24,7 @@ impl Core {
     ) -> Option<(Group<Shard>, DatabaseView)> {
         let replica = self.replicas.get(shard).filter(|replica| !replica.reads_need_quorum())?;
         let state = replica.whole_state().ok().filter(|state| state.is_settled(database, id))?;
-        Some((replica, state.served(database).ok()?))
+        Some((replica, state.readable(database).ok()?))
     }
 
     /// The answer to a query, if it is ready at once.

@@ -162,6 +162,7 @@ impl Feeds {
         request: &Arc<FeedRequest>,
         filter: Option<&Program>,
     ) -> Result<FeedPage> {
+        state.check_accepts_reads(request.database)?;
         let (request, filter) = (request.clone(), filter.cloned());
         let skips = request.wanted.filter().is_some_and(|filter| !filter.strict);
         let read = move |meter: Meter| match state.feed(request.database)? {

@@ -203,7 +203,7 @@ fn answer_part(
     if reads.as_ref().is_some_and(|reads| writer_of(state, reads).is_some()) {
         return None;
     }
-    let view = state.served(database).ok()?;
+    let view = state.readable(database).ok()?;
     let ShardRequest::Get { ids, .. } = request else {
         if now.is_some_and(|now| view.has_due(now) != Ok(false)) {
             return None;

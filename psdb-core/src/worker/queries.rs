@@ -93,6 +93,10 @@ impl Core {
                 return answer.unwrap_or(Ok(ShardResponse::Working { cursor }));
             }
         };
+        // The database may have moved since the query began.
+        if let Some((database, replica)) = running.database().zip(self.replicas.get(shard)) {
+            replica.state().check_accepts_reads(database)?;
+        }
 
         let core = self.clone();
         self.answer_or_put_off(running.place(), timeout, async move {
@@ -110,8 +114,9 @@ impl Core {
     }
 
     pub(super) fn running(&self, shard: ShardId, request: &ShardRequest) -> Result<Running> {
-        let (_, handle) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
-        self.cursors.begin(handle, shard)
+        let (database, handle) =
+            request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
+        Ok(self.cursors.begin(handle, shard)?.reading(Some(database)))
     }
 
     /// Begins a query on a state of this replica.
@@ -124,7 +129,7 @@ impl Core {
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
-        let view = state.served(database)?;
+        let view = state.readable(database)?;
         drop(state);
 
         let programs = BoundPrograms::new(&self.programs, options.bindings);

@@ -399,7 +399,7 @@ impl Core {
         match request {
             ShardRequest::Get { database, ids } => {
                 let count = ids.len();
-                match self.get(replica, state.served(database)?, ids, GET_BYTES).await? {
+                match self.get(replica, state.readable(database)?, ids, GET_BYTES).await? {
                     ShardResponse::Documents(documents) if documents.len() < count => {
                         let reason = format!(
                             "{count} documents have more than the limit of {GET_BYTES} bytes; read \
@@ -411,13 +411,13 @@ impl Core {
                 }
             }
             ShardRequest::GetFirst { database, ids } => {
-                self.get(replica, state.served(database)?, ids, FIRST_BYTES).await
+                self.get(replica, state.readable(database)?, ids, FIRST_BYTES).await
             }
             ShardRequest::Stats { database } => {
                 Ok(ShardResponse::Stats(state.served(database)?.stats()))
             }
             ShardRequest::FeedState { database } => {
-                state.served(database)?;
+                state.readable(database)?;
                 Ok(ShardResponse::FeedState(state.feed(database)?.map(|feed| feed.state().into())))
             }
             ShardRequest::Indexes { database } => {

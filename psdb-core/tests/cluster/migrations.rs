@@ -104,6 +104,7 @@ async fn documents_and_definitions_come_along() {
     users.create_index("visits").await.expect("creates");
     users.set_deny_full_scan(true).await.expect("sets it");
     sides.old.client().create_database("later").await.expect("creates");
+    let expected = documents(users).await;
     let done = sides.migration.switch().await.expect("switches");
     assert_eq!(
         (done.databases, done.documents),
@@ -111,7 +112,7 @@ async fn documents_and_definitions_come_along() {
     );
 
     restart_everything(&sides.new).await;
-    sides.assert_equal().await;
+    assert_eq!(documents(&copy).await, expected);
     assert_eq!(copy.constraints().await, users.constraints().await);
     let (old, new) = (
         sides.old.client().get_database("users").await,
@@ -156,6 +157,7 @@ async fn only_one_side_accepts_changes() {
     assert_refused(users.create_index("visits").unique().await, "it is being migrated");
     assert_refused(users.drop_index("email").await, "it is being migrated");
 
+    let expected = documents(users).await;
     assert_eq!(sides.migration.switch().await.expect("switches").staying, ["notes"]);
     let notes_of_a_user = |tx: Transaction| async move {
         tx.database("users").get(&user(0)).await?;
@@ -181,7 +183,7 @@ async fn only_one_side_accepts_changes() {
     }
     assert_eq!(key(true).database("users").update_one(&user(0), COUNT_UP).await, first);
     old.database("notes").insert_one(&json!({})).await.expect("it has stayed");
-    sides.assert_equal().await;
+    assert_eq!(documents(&copy).await, expected);
 
     copy.update_one(&user(0), COUNT_UP).await.expect("updates");
     assert_refused(sides.migration.switch().await, "complete already for database 'users'");
@@ -194,6 +196,65 @@ async fn only_one_side_accepts_changes() {
     assert_refused(sides.of(&["users"]).switch().await, "it is complete already");
     sides.migration.copy().await.expect("copies the notes");
     assert_refused(old.force_undo_migration(&[]).await, "there are several migrations");
+}
+
+/// An embedded source has the fast paths, and a cluster has lookups and stale reads.
+#[tokio::test(start_paused = true)]
+async fn no_read_returns_the_documents_of_a_database_that_has_moved() {
+    let embedded = Cluster::memory().await.expect("starts");
+    for source in [embedded, three_and_three(4).start().await.expect("starts")] {
+        let old = source.client();
+        let users = old.create_database("users").shards(2).unique("email").await.expect("creates");
+        let all = (0..6_000).map(|n| json!({"_id": user(n), "email": format!("{n}@a.org")}));
+        users.insert_all(all).await.expect("inserts");
+        users.enable_feed(Retention::default()).await.expect("enables");
+        let token = users.feed_token().await.expect("has one");
+        let notes = old.create_database("notes").await.expect("creates");
+        let target = Cluster::memory().await.expect("starts").client();
+        let migration = old.migration_to(&target, ADDRESS).databases(["users"]);
+        migration.copy().await.expect("copies");
+
+        let cursor = users.find_all().await.expect("finds");
+        let mut watcher = users.watch().await.expect("watches");
+        let snapshot = old.snapshot(["users"]).await.expect("takes one");
+        migration.switch().await.expect("switches");
+
+        let one = "lambda d: d['email'] == '7@a.org'";
+        let stale = users.stale(Duration::from_millis(1));
+        source.env().sleep(Duration::from_secs(1)).await;
+        let read = |tx: Transaction| async move { tx.database("users").get(&user(0)).await };
+        let watched = async {
+            loop {
+                watcher.next().await.expect("it ends with an error")?;
+            }
+        };
+        for (path, refused) in [
+            ("get", users.get(&user(0)).await.map(drop)),
+            ("get_many", users.get_many(&[user(0), user(1)]).await.map(drop)),
+            ("get_by", users.get_by("email", "7@a.org").await.map(drop)),
+            ("a free value", users.get_by("email", "free").await.map(drop)),
+            ("lookup", users.find(one).await.map(drop)),
+            ("scan", users.find_all().await.map(drop)),
+            ("count", users.count(one).await.map(drop)),
+            ("count_all", users.count_all().await.map(drop)),
+            ("pipeline", users.pipeline().filter(one).await.map(drop)),
+            ("stale", stale.get(&user(0)).await.map(drop)),
+            ("transaction", old.transaction(read).await.map(drop)),
+            ("open cursor", cursor.try_collect().await.map(|_: Vec<Document>| ())),
+            ("open snapshot", snapshot.database("users").get(&user(0)).await.map(drop)),
+            ("open watcher", watched.await),
+            ("watch", users.watch().await.map(drop)),
+            ("watch after", users.watch().after(token).await.map(drop)),
+        ] {
+            let refusal = refused.expect_err(path);
+            assert_eq!(refusal.new_address(), Some(ADDRESS), "{path}: {refusal}");
+        }
+        assert_eq!(notes.count_all().await.expect("it has stayed").count, 0);
+        assert_eq!(old.list_databases().await.expect("lists")[1].documents, 6_000);
+
+        migration.undo().await.expect("undoes");
+        assert_eq!(users.count_all().await.expect("it is back").count, 6_000);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -231,7 +292,7 @@ async fn documents_expire_only_where_writes_are_accepted() {
     sides.new.env().sleep(Duration::from_secs(20)).await;
     let is_empty = || async { documents(&sides.copy()).await.is_empty() };
     eventually(&sides.new, "the last one expires", is_empty).await;
-    assert_eq!(documents(&sides.users).await.len(), 1);
+    assert_eq!(sides.users.stats().await.expect("it has a size").documents, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -310,6 +371,7 @@ async fn an_interrupted_undo_accepts_only_its_own_deletions() {
 async fn an_interrupted_switch_keeps_its_source_until_it_is_repeated() {
     let sides = sides(3).await;
     let old = sides.old.client();
+    let expected = documents(&sides.users).await;
     sides.new.delay(DELAY);
     sides.migration.copy().await.expect("copies");
     sides.interrupt_in(MigrationPhase::Committed, sides.migration.switch()).await;
@@ -317,7 +379,7 @@ async fn an_interrupted_switch_keeps_its_source_until_it_is_repeated() {
     assert_refused(old.delete_database("users").await, "its switch is not complete");
     assert_refused(sides.migration.copy().await, "is not complete; repeat that");
     sides.migration.switch().await.expect("continues");
-    sides.assert_equal().await;
+    assert_eq!(documents(&sides.copy()).await, expected);
     old.delete_database("users").await.expect("deletes");
     sides.copy().update_one(&user(0), COUNT_UP).await.expect("updates");
 }
@@ -366,17 +428,23 @@ async fn a_mistake_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backups_have_no_marks_and_no_unfinished_copies() {
+async fn backups_have_no_marks_no_unfinished_copies_and_nothing_that_has_moved() {
     let sides = sides(3).await;
     let disk = Arc::new(SimDisk::new());
     sides.migration.copy().await.expect("copies");
     let of_target = sides.new.client().backup_to("/new").on_disk(disk.clone()).await;
     assert_eq!(of_target.expect("saves").databases, 0);
 
+    let save = || sides.old.client().backup_to("/old").on_disk(disk.clone());
+    assert_eq!(save().await.expect("saves").databases, 2);
     sides.migration.switch().await.expect("switches");
-    sides.old.client().backup_to("/old").on_disk(disk.clone()).await.expect("saves");
+    sides.old.client().create_database("later").await.expect("creates");
+    let after = save().await.expect("saves");
+    assert_eq!((after.databases, after.documents), (1, 0));
+    assert_eq!(after.moved_databases, ["notes", "users"]);
+
     let restored = Cluster::memory().await.expect("starts").client();
-    restored.restore_from("/old").on_disk(disk).await.expect("restores");
+    restored.restore_from("/old").number(1).on_disk(disk).await.expect("restores");
     let users = restored.database("users");
     users.update_one(&user(0), COUNT_UP).await.expect("it accepts writes");
     assert_eq!(users.feed_info().await, Ok(None));

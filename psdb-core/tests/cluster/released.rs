@@ -491,6 +491,8 @@ async fn the_migrations_of_level_5_stay() -> Result<(), Error> {
     let [users, notes] = ["users", "notes"].map(|name| cluster.client().database(name));
     let refused = users.insert_one(&json!({})).await.expect_err("it has moved");
     assert_eq!(refused.new_address(), Some("psdb://127.0.0.1:30950"));
+    let refused = users.count_all().await.expect_err("it has moved");
+    assert_eq!(refused.new_address(), Some("psdb://127.0.0.1:30950"));
     notes.insert_one(&json!({})).await?;
 
     cluster.client().force_undo_migration(&["users".into()]).await?;

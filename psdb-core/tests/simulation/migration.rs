@@ -214,6 +214,13 @@ impl Workload<'_> {
             source.database("orders").insert_one(&json!({})).await.expect_err("has moved");
         assert_eq!(refused.new_address(), Some(ADDRESS), "{refused}");
 
+        // The last switch may have ended before all shards knew that it is complete.
+        let refuses_reads = async || {
+            let counted = source.database("orders").count_all().await;
+            counted.is_err_and(|error| error.new_address() == Some(ADDRESS))
+        };
+        eventually(&self.stage.setting, "the source refuses reads", refuses_reads).await;
+
         let orders = documents(&target, "orders").await;
         for (order, exists) in self.orders.take() {
             let is_there = orders.iter().any(|it| it.id().as_str() == order);

@@ -272,6 +272,7 @@ class BackupReport(TypedDict):
     number: int
     partial: bool
     databases: int
+    moved_databases: list[str]
     users: int | None
     documents: int
     bytes: int

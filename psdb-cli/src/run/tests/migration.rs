@@ -21,6 +21,12 @@ async fn a_database_that_has_moved_names_its_address_until_that_is_undone() {
     assert!(refused.exit == 4 && refused.out.contains("\"MOVED\""), "{}", refused.out);
     assert!(refused.out.contains("it has moved to psdbs://db1:1"), "{}", refused.out);
 
+    for line in ["count", "get 1", "find lambda d: True", "watch"] {
+        let refused = stage.run_as("json", line).await;
+        assert!(refused.exit == 4 && refused.out.contains("\"MOVED\""), "{line}: {}", refused.out);
+    }
+    assert!(stage.run_as("simple", "list").await.out.contains("films"));
+
     let undone = stage.run_as("simple", "migrate undo --force\ninsert {}").await;
     assert!(undone.exit == 0 && undone.out.contains("films is undone"), "{}", undone.err);
 }

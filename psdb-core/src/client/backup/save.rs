@@ -38,7 +38,9 @@ use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
 use crate::codec::{PageKey, digest};
 use crate::env::{Disk, EncryptionKey, RealDisk};
 use crate::protocol::calls;
-use crate::protocol::{DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, shard_calls};
+use crate::protocol::{
+    DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MigrationPhase, shard_calls,
+};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, PlantedBug, Result, ShardId, Timestamp, is_planted,
@@ -87,6 +89,8 @@ pub struct BackupSummary {
     pub is_partial: bool,
     /// How many databases it has.
     pub databases: u64,
+    /// The databases that it leaves out, because they have moved to another cluster.
+    pub moved_databases: Vec<String>,
     /// How many users it has; `None` if they were left out, because reading them needs the
     /// permission `cluster`.
     pub users: Option<u64>,
@@ -244,7 +248,7 @@ impl Backup {
         let mut files = SortedMap::new();
         let mut lost = 0;
         let written = |files: &Files| files.values().map(|file| file.written_bytes).sum::<u64>();
-        let (Taken { began_at, databases }, shards) = loop {
+        let (Taken { began_at, databases, moved }, shards) = loop {
             let before = written(&files);
             match self.save_once(&directory, &previous, &mut files).await {
                 Ok(saved) => break saved,
@@ -273,6 +277,7 @@ impl Backup {
             number: manifest.number,
             is_partial,
             databases: manifest.databases.len() as u64,
+            moved_databases: moved,
             users: saved,
             documents: manifest.documents(),
             bytes: manifest.bytes(),
@@ -302,23 +307,28 @@ impl Backup {
         }
     }
 
-    /// All databases that can be used.
-    async fn databases(&self) -> Result<Vec<DatabaseInfo>> {
+    /// All databases that can be used, and the names of those that have moved to another cluster.
+    async fn databases(&self) -> Result<(Vec<DatabaseInfo>, Vec<String>)> {
         let mut databases = self.client.ask(calls::ListDatabases {}).await?;
+        let migrations = self.client.migrations().await?.into_iter();
+        let moved = migrations.filter(|it| it.phase == MigrationPhase::Moved);
+        let moved: Vec<String> = moved.map(|it| it.database).collect();
         // A restore may have begun, or a permission may have been taken away, before this list was
         // made.
         self.check_possible().await?;
 
         databases.retain(|database| {
             matches!(database.state, DatabaseState::Ready | DatabaseState::Clearing)
+                && !moved.contains(&database.name)
         });
-        Ok(databases)
+        Ok((databases, moved))
     }
 
     /// Takes a consistent snapshot of all databases.
-    async fn take_cluster_snapshot(&self) -> Result<(Vec<DatabaseInfo>, Arc<ClusterSnapshot>)> {
+    async fn take_cluster_snapshot(&self) -> Result<(Taken, Arc<ClusterSnapshot>)> {
         let router = &self.client.router;
-        let mut databases = self.databases().await?;
+        let began_at = router.env().now();
+        let (mut databases, mut moved) = self.databases().await?;
         let mut created = 0;
         loop {
             let (shards, deadline) =
@@ -327,13 +337,13 @@ impl Backup {
 
             // A transaction in the consistent snapshot may have written to a database that was not
             // in the list.
-            let now = self.databases().await?;
+            let (now, moved_now) = self.databases().await?;
             let is_known = |new: &DatabaseInfo| databases.iter().any(|old| old.id == new.id);
             if now.iter().all(is_known) || created == CREATED_DATABASES {
                 forget_dropped_constraints(&mut databases, &now);
-                return Ok((databases, cluster_snapshot));
+                return Ok((Taken { began_at, databases, moved }, cluster_snapshot));
             }
-            (databases, created) = (now, created + 1);
+            (databases, moved, created) = (now, moved_now, created + 1);
         }
     }
 
@@ -346,10 +356,9 @@ impl Backup {
         files: &mut Files,
     ) -> Result<(Taken, Vec<SavedShard>), (Error, bool)> {
         let (router, timeout) = (&self.client.router, self.client.timeout);
-        let began_at = router.env().now();
-        let (databases, cluster_snapshot) =
+        let (taken, cluster_snapshot) =
             self.take_cluster_snapshot().await.map_err(|error| (error, false))?;
-        let shards = by_shard(&mut databases.iter());
+        let shards = by_shard(&mut taken.databases.iter());
         let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
             let saved =
                 databases.iter().map(|database| previous.totals(*shard, *database)).collect();
@@ -383,7 +392,7 @@ impl Backup {
 
         // All shards go on after a failure, so that no write to a file outlasts this call.
         let saved = join_all(saving).await.into_iter().collect::<Result<_>>();
-        Ok((Taken { began_at, databases }, saved.map_err(|error| (error, true))?))
+        Ok((taken, saved.map_err(|error| (error, true))?))
     }
 
     /// Saves the documents of one shard.
@@ -498,6 +507,8 @@ struct Shared<'a> {
 struct Taken {
     began_at: Timestamp,
     databases: Vec<DatabaseInfo>,
+    /// The names of the databases that are left out.
+    moved: Vec<String>,
 }
 
 /// The files of a backup. They outlast a lost snapshot.

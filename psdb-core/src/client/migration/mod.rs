@@ -101,7 +101,7 @@ struct Progress {
 
 impl Client {
     /// Prepares the migration of databases to the cluster of `target`; nothing is sent. After the
-    /// switch, refused writes name `address` ([`Error::new_address`]).
+    /// switch, refused reads and writes name `address` ([`Error::new_address`]).
     ///
     /// Documents keep their ids, versions and times. Indexes, constraints and settings come along.
     /// Users, locks, idempotency keys, and the changes and tokens of feeds do not. It needs the
@@ -210,7 +210,8 @@ impl Migration {
     /// Switches all databases of the migration to their copies, after [`Migration::copy`].
     ///
     /// It catches up first. Then the sources refuse writes permanently, the copies get the last
-    /// changes, are verified, and accept writes. No acknowledged write is lost.
+    /// changes, are verified, and accept writes. In the end the sources refuse reads too. No
+    /// acknowledged write is lost.
     ///
     /// If it fails, or the last round takes longer than the timeout of the source's client, it
     /// tries to let the sources accept writes again. If it is interrupted, neither side may accept

@@ -97,7 +97,7 @@ impl Core {
     /// Finds the state of a transaction or a snapshot, and answers `read` from it.
     pub(in crate::worker) async fn read_from(
         self: &Arc<Self>,
-        place @ (shard, _): (ShardId, &Group<Shard>),
+        place @ (shard, replica): (ShardId, &Group<Shard>),
         from: ReadFrom,
         read: Option<ShardEnvelope>,
         timeout: Duration,
@@ -111,7 +111,12 @@ impl Core {
                     Some(Envelope {
                         request: ShardRequest::Snapshot { databases, .. }, ..
                     }) => databases.clone(),
-                    Some(read) => reads_of(read).iter().map(|it| it.database).collect(),
+                    Some(read) => {
+                        // A database may have moved since its state was pinned.
+                        let (reads, present) = (reads_of(read), replica.state());
+                        reads.iter().try_for_each(|it| present.check_accepts_reads(it.database))?;
+                        reads.iter().map(|it| it.database).collect()
+                    }
                     None => Vec::new(),
                 };
                 self.transactions.pinned.get((handle, shard), &databases, self.env.instant())?
@@ -136,7 +141,7 @@ impl Core {
         if !is_unchanged || !state.1.is_settled(database, None) {
             return None;
         }
-        let view = state.1.served(database).ok()?;
+        let view = state.1.readable(database).ok()?;
         let found = run_fast(&replica, || first_documents(&view, ids, FIRST_BYTES))?;
         Some((state.0, found.ok()?))
     }
