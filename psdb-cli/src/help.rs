@@ -351,12 +351,13 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     topic(
         "expiry",
-        "expiry set FIELD [after=AGE] [unit=seconds] [--yes] | drop",
+        "expiry set FIELD [after=AGE] [unit=UNIT] [--yes] | drop",
         "delete documents when their time has passed, or stop that",
         "A document is deleted at the time in FIELD, or AGE after it. That includes the documents \
          that exist now. With an AGE, such as 90s, 15m, 12h or 30d, FIELD can be _created_at or \
-         _updated_at. A number in FIELD counts milliseconds since 1970, or with unit=seconds \
-         seconds. A database has one expiry, and 'set' replaces it.\n\n  \
+         _updated_at. FIELD has a time with a zone, seconds or milliseconds since 1970, or null or \
+         0 for never; other values are refused. unit=seconds or unit=milliseconds allows only \
+         that unit. A database has one expiry, and 'set' replaces it.\n\n  \
          expiry set valid_until\n  expiry set _updated_at after=30d",
     ),
     topic(

@@ -202,12 +202,15 @@ impl Databases {
         database: String,
         field: String,
         after: Option<Seconds>,
-        unit: String,
+        unit: Option<String>,
     ) -> PyResult<Call> {
         let expiry = after.map_or_else(|| Expiry::at(&field), |age| Expiry::after(&field, age.0));
         self.0.call(py, async move |it| {
-            let note = it.database(&database).set_expiry_in(expiry, unit.parse()?).await?;
-            Ok(data!(note))
+            let database = it.database(&database);
+            match unit {
+                Some(unit) => Ok(database.set_expiry_in(expiry, unit.parse()?).await?.into()),
+                None => Ok(database.set_expiry(expiry).await?.into()),
+            }
         })
     }
 

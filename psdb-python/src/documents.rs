@@ -83,11 +83,6 @@ impl Documents {
             .transpose()
     }
 
-    /// The names in the path of the expiry, if the client knows of one. It makes no request.
-    fn expiry_path(&self, py: Python<'_>) -> Option<Vec<String>> {
-        self.documents(py).ok()?.1.database().known_expiry_path()
-    }
-
     fn get(&self, py: Python<'_>, id: Id) -> PyResult<Call> {
         self.call(py, async move |it| Ok(it.get(&id.0).await?.value.into()))
     }

@@ -205,8 +205,7 @@ def test_indexes_and_constraints(psdb_client, films):
     assert films.constraints()["rules"][0]["rule"].endswith(">= 1888")
     films.drop_rule("year")
 
-    with pytest.warns(UserWarning, match="no document has a value in 'ends'"):
-        films.set_expiry("ends")
+    films.set_expiry("ends")
     assert films.constraints()["expiry"]["field"] == "ends"
     films.update("ran", {"ends": "2001-01-01T00:00:00Z"})
     until(lambda: films.get("ran") is None)

@@ -110,27 +110,31 @@ def test_expiry_reads_stored_times(things):
     assert [it["_id"] for it in things.find()] == ["future"]
 
 
-def test_an_expiry_warns_of_seconds_and_takes_them_as_its_unit(things):
+def test_an_expiry_tells_seconds_from_milliseconds(things: psdb.Database) -> None:
     now = datetime.now(UTC).timestamp()
     things.insert_many([{"_id": "past", "ends": now - 60}, {"_id": "future", "ends": now + 600}])
-    with pytest.warns(UserWarning, match="look like seconds"):
-        things.set_expiry("ends")
-    assert things.count() == 2
+    things.set_expiry("ends")
+    things.insert({"_id": "past too", "ends": (now - 60) * 1000})
+    assert [it["_id"] for it in things.find()] == ["future"]
+    assert things.constraints()["expiry"]["unit"] == "auto"
 
     things.set_expiry("ends", unit="seconds")
-    assert things.constraints()["expiry"]["unit"] == "seconds"
-    assert [it["_id"] for it in things.find()] == ["future"]
+    with pytest.raises(psdb.RuleViolated, match="the expiry counts seconds"):
+        things.insert({"ends": now * 1000})
 
 
-def test_an_expiry_warns_of_a_time_without_a_zone(things):
-    things.set_expiry("offer.ends")
+def test_an_expiry_refuses_a_time_without_a_zone(things: psdb.Database) -> None:
     naive = datetime(2999, 1, 1)
     id = things.insert({"ends": naive, "offer": {"ends": naive.replace(tzinfo=UTC)}})
+    with pytest.raises(psdb.Error, match=f"1 document breaks it: '{id}'"):
+        things.set_expiry("ends")
+
+    things.set_expiry("offer.ends")
     writes = [things.insert, lambda it: things.update(id, it), lambda it: things.insert_many([it])]
     for write in writes:
-        with pytest.warns(UserWarning, match="'offer.ends' has a time without a zone") as found:
+        with pytest.raises(psdb.Error, match="has a date or a time without a zone"):
             write({"offer": {"ends": naive}})
-        assert [it.filename for it in found] == [__file__]
+    assert [it["offer"] for it in things.find()] == [{"ends": "2999-01-01T00:00:00.000000Z"}]
 
 
 def test_scalars_of_numpy_and_pandas(things):

@@ -7,7 +7,7 @@ import { announceWrite } from "./document-api.js";
 import { h } from "./dom.js";
 import { lambdaInput } from "./lambda-input.js";
 import { filterWarning, source } from "./lambda.js";
-import { notice, showNote, toast } from "./notices.js";
+import { notice, toast } from "./notices.js";
 import { AGES, quantity } from "./quantity.js";
 
 /** @import { Context } from "./database-view.js" */
@@ -62,9 +62,13 @@ export function askExpiry(path, present, done) {
   const write = writer();
   const field = nameInput();
   const age = quantity("Age", present?.age_millis ?? 0, AGES);
-  const unit = select({ milliseconds: "milliseconds since 1970", seconds: "seconds since 1970" });
+  const unit = select({
+    auto: "seconds or milliseconds since 1970",
+    milliseconds: "milliseconds since 1970",
+    seconds: "seconds since 1970",
+  });
   field.value = present?.field ?? "";
-  unit.value = present?.unit || "milliseconds";
+  unit.value = present?.unit || "auto";
   const content = [
     labelled("Field", field, "It has a time. With an age, _created_at and _updated_at work too."),
     age.element,
@@ -79,9 +83,9 @@ export function askExpiry(path, present, done) {
       const expiry = {
         field: field.value.trim(),
         age_millis: age.value() || undefined,
-        unit: unit.value === "seconds" ? unit.value : undefined,
+        unit: unit.value,
       };
-      showNote((await write("PUT", `${path}/expiry?timeout=1h`, { body: { expiry } })).note);
+      await write("PUT", `${path}/expiry?timeout=1h`, { body: { expiry } });
       announceWrite();
       done();
     },

@@ -82,7 +82,7 @@ export function constraintsTab(context) {
     const row = expiry && [
       h("code", {}, expiry.field),
       expiry.age_millis ? `${ageText(expiry.age_millis)} after its time` : "at its time",
-      `${expiry.unit || "milliseconds"} since 1970`,
+      `${expiry.unit || "seconds or milliseconds"} since 1970`,
       counted(backlog, "document"),
       dropButton("the expiry", () => askDropExpiry(path, reload)),
     ];

@@ -346,7 +346,7 @@ pub(crate) enum Index {
 pub(crate) enum Constraint {
     SetExpiry {
         expiry: Expiry,
-        unit: TimeUnit,
+        unit: Option<TimeUnit>,
         /// Do not ask for confirmation.
         yes: bool,
     },

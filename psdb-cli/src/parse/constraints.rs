@@ -29,7 +29,8 @@ impl Parser<'_> {
             match word.split_once('=') {
                 Some(("after", text)) => once(&mut after, age("after", text)?, "'after'")?,
                 Some(("unit", text)) => {
-                    let wrong = |_| format!("'{text}' is no unit; write seconds or milliseconds");
+                    let wrong =
+                        |_| format!("'{text}' is no unit; write auto, seconds or milliseconds");
                     once(&mut unit, text.parse().map_err(wrong)?, "'unit'")?;
                 }
                 None if word == "--yes" => yes = true,
@@ -40,7 +41,7 @@ impl Parser<'_> {
             Some(age) => Expiry::After { field, age },
             None => Expiry::At { field },
         };
-        Ok(Constraint::SetExpiry { expiry, unit: unit.unwrap_or_default(), yes })
+        Ok(Constraint::SetExpiry { expiry, unit, yes })
     }
 
     pub(super) fn rule(&mut self) -> Parsed<Constraint> {

@@ -45,40 +45,46 @@ impl Runner {
     }
 
     /// Sets or drops the expiry, and says how many documents the old one had still to delete.
-    async fn change_expiry(&mut self, name: &str, new: Option<(Expiry, TimeUnit)>) -> Done {
+    async fn change_expiry(&mut self, name: &str, new: Option<(Expiry, Option<TimeUnit>)>) -> Done {
         let client = self.client();
         let old = client.with_timeout(BACKLOG_TIMEOUT).database(name).constraints().await;
-        let old = old.ok().and_then(|all| all.expiry);
-        let overdue =
-            old.filter(|old| Some((old.expiry.clone(), old.unit)) != new).map(|old| old.backlog);
+        let is_kept = |old: &ExpiryInfo| {
+            new.as_ref().is_some_and(|(expiry, unit)| {
+                *expiry == old.expiry
+                    && unit.map_or(old.unit != TimeUnit::Seconds, |unit| unit == old.unit)
+            })
+        };
+        let (kept, replaced) = match old.ok().and_then(|all| all.expiry) {
+            Some(old) if is_kept(&old) => (Some(old), None),
+            old => (None, old),
+        };
 
         let database = client.database(name);
-        let mut note = None;
-        let (mut text, stay) = match new {
-            Some((expiry, unit)) => {
-                let text = format!("Documents of '{name}' expire {}", when(&expiry, unit));
-                let (Expiry::At { field } | Expiry::After { field, .. }) = expiry.clone();
-                if let Some(general) = database.set_expiry_in(expiry, unit).await? {
-                    // This one can suggest another name.
-                    note = Some(self.misspelt_field(&[field]).await.unwrap_or(general));
-                }
-                (text, "stay until their new time")
+        let (mut text, stay, misspelt) = if let Some((expiry, unit)) = new {
+            let shown = unit.or(kept.map(|it| it.unit)).unwrap_or_default();
+            let text = format!("Documents of '{name}' expire {}", when(&expiry, shown));
+            let (Expiry::At { field } | Expiry::After { field, .. }) = expiry.clone();
+            // Afterwards only the documents may be left that lack the field.
+            let misspelt = self.misspelt_field(&[field]).await;
+            match unit {
+                Some(unit) => database.set_expiry_in(expiry, unit).await?,
+                None => database.set_expiry(expiry).await?,
             }
-            None => {
-                database.drop_expiry().await?;
-                (format!("Documents of '{name}' do not expire"), "stay")
-            }
+            (text, "stay until their new time", misspelt)
+        } else {
+            database.drop_expiry().await?;
+            (format!("Documents of '{name}' do not expire"), "stay", None)
         };
 
         let mut fields = vec![("database", Json::text(name))];
-        if let Some(overdue @ 1..) = overdue {
+        if let Some(overdue @ 1..) = replaced.map(|old| old.backlog) {
             let documents = plural(overdue, "documents");
             text = format!("{text}; of about {documents} overdue, those not yet deleted {stay}");
             fields.push(("overdue", overdue.into()));
         }
-        fields.extend(note.iter().map(|note| ("note", Json::text(note))));
+        fields.extend(misspelt.iter().map(|note| ("note", Json::text(note))));
         self.output.answer("expiry", &text, fields)?;
-        if let Some(note) = note.filter(|_| self.output.format() != Format::Json) {
+        if let Some(note) = misspelt.filter(|_| self.output.format() != Format::Json) {
             self.output.note(&note);
         }
         Ok(())

@@ -93,6 +93,21 @@ fn expiry_deletes_what_is_past_its_time() {
 }
 
 #[test]
+fn an_expiry_and_a_time_without_a_zone_exclude_each_other() {
+    let mut shell = users();
+    let unclear = r#"update a {"until": "2999-01-01T12:00"}"#;
+    shell.done(unclear);
+    assert_eq!(refused(&mut shell, "expiry set until", &["reason"]), json!(["VIOLATORS"]));
+    assert_eq!(shell.done("constraints")["expiry"], json!(null));
+
+    shell.done(r#"update b {"until": 1000000000}"#);
+    shell.done(r#"update a {"until": null}"#);
+    shell.done("expiry set until");
+    assert_eq!(shell.done("count")["count"], 1);
+    assert_eq!(refused(&mut shell, unclear, &["rule", "id"]), json!(["expiry", "a"]));
+}
+
+#[test]
 fn mistakes_have_exit_code_2() {
     let mut shell = users();
     for line in [

@@ -44,7 +44,7 @@ fn random_line(random: &Env) -> (String, Value) {
         _ => {}
     }
     if random.random_below(10) == 0 {
-        fields["ends"] = "2020-01-01".into();
+        fields["ends"] = "2020-01-01T00:00Z".into();
     }
     (format!("d{}", random.random_below(12)), fields)
 }

@@ -453,7 +453,8 @@ async fn an_export_leaves_out_expired_documents() {
         cluster.set_clock_ahead(worker, ahead).await.expect("it exists");
     }
     let offers = cluster.client().create_database("offers").await.expect("it is new");
-    let all = ["2001-01-01", "2999-01-01"].map(|ends| serde_json::json!({"ends": ends}));
+    let all =
+        ["2001-01-01T00:00Z", "2999-01-01T00:00Z"].map(|ends| serde_json::json!({"ends": ends}));
     offers.insert_all(all).await.expect("they are new");
     offers.set_expiry(psdb::client::Expiry::at("ends")).await.expect("it is valid");
     cluster.close().await.expect("it stops");

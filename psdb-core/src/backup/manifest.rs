@@ -35,6 +35,7 @@ const USERS: &str = "users";
 const TOKENS: &str = "tokens";
 const CONSTRAINTS: &str = "constraints";
 const SEARCH: &str = "search";
+const EXPIRY: &str = "checked expiry";
 
 /// What a backup has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +139,7 @@ impl SavedBackup {
         };
         let marks = mark(CONSTRAINTS, IndexDefinition::is_constraint).into_iter();
         let marks = marks.chain(mark(SEARCH, IndexDefinition::needs_search));
+        let marks = marks.chain(mark(EXPIRY, IndexDefinition::is_new_kind_of_expiry));
         let tokens = tokens.map(|mark| item(TOKENS, &mark));
         let items: Vec<Bytes> =
             marks.chain(tokens).chain(databases).chain(users).chain(blocks).collect();
@@ -172,7 +174,7 @@ impl SavedBackup {
                 USERS => users = Some(record::decode(&content, path, offset)?),
                 BLOCKS => blocks.extend(record::decode::<Vec<SavedBlock>>(&content, path, offset)?),
                 TOKENS => tokens = Some(record::decode(&content, path, offset)?),
-                CONSTRAINTS | SEARCH => {}
+                CONSTRAINTS | SEARCH | EXPIRY => {}
                 _ => {
                     return Err(newer(path, &format!("it has items of the unknown kind {kind:?}")));
                 }

@@ -83,6 +83,9 @@ pub enum Expected {
         /// Its `_created_at`.
         time: Timestamp,
     },
+    /// It always holds. The commit gives the document fields that it had earlier, so an expiry
+    /// accepts whatever time they have.
+    Undone(DocumentId),
 }
 
 impl Expected {
@@ -90,6 +93,7 @@ impl Expected {
     pub(crate) fn id(&self) -> &DocumentId {
         match self {
             Expected::Absent(id)
+            | Expected::Undone(id)
             | Expected::Unchanged { id, .. }
             | Expected::Planned { id, .. }
             | Expected::CreatedAt { id, .. } => id,

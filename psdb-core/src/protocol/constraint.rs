@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::IndexDefinition;
 use crate::types::DocumentId;
 
 /// How many violators of a rule are named.
@@ -14,8 +15,8 @@ pub(crate) const VIOLATOR_EXAMPLES: usize = 10;
 pub enum ConstraintRequest {
     /// Searches the next documents for those that would break a rule.
     Violators {
-        /// The lambda of the rule.
-        lambda: String,
+        /// The rule, or an expiry.
+        rule: IndexDefinition,
         /// Where the last answer has ended.
         after: Option<DocumentId>,
     },
@@ -30,7 +31,7 @@ pub enum ConstraintResponse {
     Violators {
         /// How many documents break the rule.
         count: u64,
-        /// The first of them, each with what the lambda has returned or raised.
+        /// The first of them, each with the reason.
         examples: Vec<(DocumentId, String)>,
         /// Where the next step begins; `None` after the last document.
         next: Option<DocumentId>,

@@ -65,6 +65,8 @@ pub enum Definition<'a> {
         age_millis: Option<u64>,
         /// What a number in the field counts.
         unit: TimeUnit,
+        /// Whether it is still being set. Then it checks writes, and deletes nothing.
+        pending: Option<Pending>,
     },
     /// The feed of changes.
     Feed(FeedSettings),
@@ -93,6 +95,8 @@ pub enum DefinitionName<'a> {
     PendingRule(&'a str),
     /// The one expiry.
     Expiry,
+    /// A pending expiry. The expiry that it replaces stays meanwhile.
+    PendingExpiry,
     /// The one feed.
     Feed,
     /// The one migration.
@@ -108,7 +112,8 @@ impl<'a> Definition<'a> {
             | Definition::Search { name, .. } => DefinitionName::Index(name),
             Definition::Rule { name, pending: None, .. } => DefinitionName::Rule(name),
             Definition::Rule { name, .. } => DefinitionName::PendingRule(name),
-            Definition::Expiry { .. } => DefinitionName::Expiry,
+            Definition::Expiry { pending: None, .. } => DefinitionName::Expiry,
+            Definition::Expiry { .. } => DefinitionName::PendingExpiry,
             Definition::Feed(_) => DefinitionName::Feed,
             Definition::Migration(_) => DefinitionName::Migration,
         }
@@ -117,17 +122,21 @@ impl<'a> Definition<'a> {
     /// The attempt to set it, if older documents may still break it.
     pub fn pending(self) -> Option<Pending> {
         match self {
-            Definition::Unique { pending, .. } | Definition::Rule { pending, .. } => pending,
+            Definition::Unique { pending, .. }
+            | Definition::Rule { pending, .. }
+            | Definition::Expiry { pending, .. } => pending,
             Definition::Index { .. }
             | Definition::Search { .. }
-            | Definition::Expiry { .. }
             | Definition::Feed(_)
             | Definition::Migration(_) => None,
         }
     }
 
     fn with_pending(mut self, attempt: Option<Pending>) -> Definition<'a> {
-        if let Definition::Unique { pending, .. } | Definition::Rule { pending, .. } = &mut self {
+        if let Definition::Unique { pending, .. }
+        | Definition::Rule { pending, .. }
+        | Definition::Expiry { pending, .. } = &mut self
+        {
             *pending = attempt;
         }
         self
@@ -230,9 +239,25 @@ impl IndexDefinition {
         Some((name, lambda))
     }
 
-    /// The path of expiry, and the age in milliseconds if it has one.
+    /// Whether it is a rule or an expiry, which judge each document alone. It may be pending.
+    pub(crate) fn checks_documents(&self) -> bool {
+        matches!(self.meaning(), Definition::Rule { .. } | Definition::Expiry { .. })
+    }
+
+    /// Whether it is an expiry that releases before 0.2.0 would misread.
+    pub(crate) fn is_new_kind_of_expiry(&self) -> bool {
+        matches!(
+            self.meaning(),
+            Definition::Expiry { unit: TimeUnit::Auto, .. }
+                | Definition::Expiry { pending: Some(_), .. }
+        )
+    }
+
+    /// The path of an expiry that is not pending, and the age in milliseconds if it has one.
     pub(crate) fn expiry(&self) -> Option<(&str, Option<u64>)> {
-        let Definition::Expiry { path, age_millis, .. } = self.meaning() else { return None };
+        let Definition::Expiry { path, age_millis, pending: None, .. } = self.meaning() else {
+            return None;
+        };
         Some((path, age_millis))
     }
 
@@ -270,6 +295,9 @@ impl IndexDefinition {
         let (kind, name) = match self.meaning() {
             Definition::Unique { name, pending: Some(_), .. } => ("unique index", name),
             Definition::Rule { name, pending: Some(_), .. } => ("rule", name),
+            Definition::Expiry { pending: Some(_), .. } => {
+                return Some(format!("the new expiry of database '{database}'"));
+            }
             _ => return None,
         };
         Some(format!("the {kind} '{name}' of database '{database}'"))
@@ -299,7 +327,7 @@ impl IndexDefinition {
         (self.is_unique() || self.rule().is_some()) && !self.is_pending()
     }
 
-    /// The same unique index or rule, pending in the attempt with this number.
+    /// The same constraint, pending in the attempt with this number.
     pub(crate) fn to_pending(&self, attempt: u64, was_ordinary: bool) -> IndexDefinition {
         self.meaning().with_pending(Some(Pending { attempt, was_ordinary })).into()
     }

@@ -169,9 +169,9 @@ calls! {
     Backlog { database: DatabaseId }
         = ShardRequest::Constraint { database, request: ConstraintRequest::Backlog };
         -> u64 { ShardResponse::Constraint(ConstraintResponse::Backlog(documents)) => documents }
-    Violators { database: DatabaseId, lambda: String, after: Option<DocumentId> }
+    Violators { database: DatabaseId, rule: super::IndexDefinition, after: Option<DocumentId> }
         = ShardRequest::Constraint {
-            database, request: ConstraintRequest::Violators { lambda, after }
+            database, request: ConstraintRequest::Violators { rule, after }
         };
         -> FoundViolators {
             ShardResponse::Constraint(ConstraintResponse::Violators { count, examples, next })

@@ -28,6 +28,7 @@ pub(crate) fn as_planned(id: DocumentId, planned: &EncodedDocument) -> Expected 
 pub(crate) fn holds(condition: &Expected, found: Option<&EncodedDocument>) -> Result<bool> {
     match (condition, found) {
         (Expected::Absent(_), found) => Ok(found.is_none()),
+        (Expected::Undone(_), _) => Ok(true),
         (Expected::Unchanged { .. } | Expected::Planned { .. }, None) => Ok(false),
         (Expected::Unchanged { digest, .. }, Some(found)) => {
             Ok(*digest == digest::hash(found.bytes()) || is_planted(PlantedBug::ConditionByVersion))

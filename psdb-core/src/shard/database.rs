@@ -86,7 +86,7 @@ pub(super) struct Database {
     /// In the order of their definitions. They are cloned with the database, so there should be
     /// few.
     pub(super) indexes: Vec<Index>,
-    /// In the order of their definitions.
+    /// In the order in which they are checked.
     pub(super) rules: Arc<[Rule]>,
     /// The unique ones among the indexes.
     pub(super) unique: Arc<[UniqueKey]>,
@@ -193,7 +193,7 @@ impl Database {
 
     /// The definitions that may refuse a write and have no entries: its rules, and its migration.
     fn checks(&self) -> impl Iterator<Item = &IndexDefinition> {
-        self.rules.iter().map(|rule| &rule.definition).chain(self.migration.as_deref())
+        self.rules_without_entries().chain(self.migration.as_deref())
     }
 
     /// The definitions of its rules, its migration and its feed.
@@ -204,9 +204,9 @@ impl Database {
 
     /// Whether it has exactly these indexes and constraints.
     pub(super) fn is_defined_by(&self, definitions: &[IndexDefinition]) -> bool {
-        let rules = definitions.iter().filter(|it| it.rule().is_some());
+        let rules = definitions.iter().filter(|it| it.checks_documents() && !it.has_entries());
         self.definitions().eq(definitions.iter().filter(|it| it.has_entries()))
-            && self.rules.iter().map(|rule| &rule.definition).eq(rules)
+            && self.rules_without_entries().eq(rules)
             && self.migration == migration_among(definitions)
             && self.feed.as_ref().map(|feed| feed.settings)
                 == definitions.iter().find_map(IndexDefinition::feed)

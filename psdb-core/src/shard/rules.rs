@@ -1,42 +1,93 @@
-//! The rules of a database: lambdas that must be true of every document that is written.
+//! The rules of a database: what must be true of every document that is written.
 //!
-//! A rule sees the document as it would be stored, with its metadata. False, an exception and too
-//! many steps all refuse the write. A pending rule is enforced like any other.
+//! A rule sees the document as it would be stored, with its metadata. If it is a lambda, then false,
+//! an exception and too many steps all refuse the write. An expiry is a rule too: a write must not
+//! put an unclear value into its field. A pending rule is enforced like any other.
 //!
-//! **See also:** `query::predicate`, which runs them; `client::admin::redefine`, which sets them.
+//! **See also:** `query::predicate` and `query::time_field`, which judge the documents;
+//! `client::admin::redefine`, which sets the rules.
 
 use std::sync::Arc;
 
 use super::database::{Database, Effect};
-use crate::codec::EncodedDocument;
-use crate::protocol::IndexDefinition;
+use crate::codec::{EncodedDocument, RESERVED_FIELDS};
+use crate::protocol::{Definition, IndexDefinition};
+use crate::query::time_field::{TimeUnit, unclear_at};
 use crate::query::{Predicate, Verdict};
-use crate::types::{DocumentId, Error, Result};
+use crate::types::{DocumentId, Error, FieldPath, Result};
 
-/// One rule, with its lambda compiled.
+/// One rule, ready for use.
 pub(crate) struct Rule {
     pub(super) definition: IndexDefinition,
-    predicate: Predicate,
+    test: Test,
+}
+
+enum Test {
+    Lambda(Predicate),
+    Time(FieldPath, TimeUnit),
 }
 
 impl Rule {
-    /// The rules among some definitions.
-    pub(crate) fn all(definitions: &[IndexDefinition]) -> Arc<[Rule]> {
-        let rules = definitions.iter().filter_map(|definition| {
-            let predicate = Predicate::compile(definition.rule()?.1);
-            Some(Rule { definition: definition.clone(), predicate })
-        });
-        rules.collect()
+    /// The rule of a definition, if it has one.
+    pub(crate) fn of(definition: &IndexDefinition) -> Option<Rule> {
+        let test = match definition.meaning() {
+            Definition::Rule { lambda, .. } => Test::Lambda(Predicate::compile(lambda)),
+            // No write sets these fields.
+            Definition::Expiry { path, pending: None, .. } if RESERVED_FIELDS.contains(&path) => {
+                return None;
+            }
+            Definition::Expiry { path, unit, .. } => Test::Time(FieldPath::new(path), unit),
+            _ => return None,
+        };
+        Some(Rule { definition: definition.clone(), test })
     }
 
-    /// Checks a document in its stored form.
-    pub(crate) fn check(&self, id: &DocumentId, document: &EncodedDocument) -> Result<()> {
-        let verdict = self.predicate.judge(document);
-        if verdict == Verdict::True {
-            return Ok(());
+    /// The rules among some definitions. That of the expiry is the last one: a checkpoint has it
+    /// among the indexes, and all replicas must name the same rule in a refusal.
+    pub(crate) fn all(definitions: &[IndexDefinition]) -> Arc<[Rule]> {
+        let others = definitions.iter().filter(|it| !it.has_entries());
+        let with_entries = definitions.iter().filter(|it| it.has_entries());
+        others.chain(with_entries).filter_map(Rule::of).collect()
+    }
+
+    /// What errors call the rule of a definition.
+    pub(crate) fn name_of(definition: &IndexDefinition) -> &str {
+        definition.rule().map_or("expiry", |(name, _)| name)
+    }
+
+    /// Whether it is a lambda, and not the rule of an expiry.
+    pub(crate) fn is_lambda(&self) -> bool {
+        matches!(self.test, Test::Lambda(_))
+    }
+
+    /// Why a document in its stored form breaks it, if it does. It replaces the one `before`.
+    pub(crate) fn objection(
+        &self,
+        before: Option<&EncodedDocument>,
+        document: &EncodedDocument,
+    ) -> Option<String> {
+        match &self.test {
+            Test::Lambda(predicate) => {
+                let verdict = predicate.judge(document);
+                (verdict != Verdict::True).then(|| verdict.to_string())
+            }
+            Test::Time(path, unit) => {
+                let before = before.map(EncodedDocument::root);
+                Some(unclear_at(path, *unit, document.root(), before)?.describe(path))
+            }
         }
-        let rule = self.definition.rule().map_or("", |(name, _)| name).to_owned();
-        Err(Error::RuleViolated { rule, id: id.clone(), reason: verdict.to_string() })
+    }
+
+    /// Refuses a document to which it has an [objection](Rule::objection).
+    pub(crate) fn check(
+        &self,
+        id: &DocumentId,
+        before: Option<&EncodedDocument>,
+        document: &EncodedDocument,
+    ) -> Result<()> {
+        let Some(reason) = self.objection(before, document) else { return Ok(()) };
+        let rule = Rule::name_of(&self.definition).to_owned();
+        Err(Error::RuleViolated { rule, id: id.clone(), reason })
     }
 }
 
@@ -48,14 +99,19 @@ pub(super) fn split(mut definitions: Vec<IndexDefinition>) -> (Arc<[Rule]>, Vec<
 }
 
 impl Database {
-    /// Checks the documents that these effects store.
-    pub(super) fn check_rules(&self, effects: &[Effect]) -> Result<()> {
-        for rule in &*self.rules {
+    /// Checks the documents that these effects store. Without `checks_times`, only lambdas count.
+    pub(super) fn check_rules(&self, effects: &[Effect], checks_times: bool) -> Result<()> {
+        for rule in self.rules.iter().filter(|rule| checks_times || rule.is_lambda()) {
             for Effect { id, before, after } in effects {
                 let Some(document) = after.as_ref().filter(|_| before != after) else { continue };
-                rule.check(id, document)?;
+                rule.check(id, before.as_ref(), document)?;
             }
         }
         Ok(())
+    }
+
+    /// The definitions of its rules, except the expiry, which is among its indexes.
+    pub(super) fn rules_without_entries(&self) -> impl Iterator<Item = &IndexDefinition> {
+        self.rules.iter().map(|rule| &rule.definition).filter(|it| !it.has_entries())
     }
 }

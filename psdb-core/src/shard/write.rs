@@ -33,7 +33,9 @@ use super::size::{check_body_size, check_document};
 use super::transactions::Recent;
 use crate::codec::digest;
 use crate::codec::document::{EncodedDocument, Metadata, RESERVED_FIELDS};
-use crate::protocol::{Cause, Commit, CommitResult, KEPT_DOCUMENT_BYTES, Kept, Returned, WriteOp};
+use crate::protocol::{
+    Cause, Commit, CommitResult, Expected, KEPT_DOCUMENT_BYTES, Kept, Returned, WriteOp,
+};
 use crate::raft::{Position, StateError};
 use crate::storage::Store;
 use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
@@ -188,6 +190,7 @@ struct Draft<'a> {
 impl Draft<'_> {
     /// Drafts a commit. Returns the version that its last mutation writes or deletes.
     fn of(mut self, commit: Commit) -> Result<u64, Failure> {
+        let is_undo = commit.conditions.iter().any(|it| matches!(it, Expected::Undone(_)));
         for condition in commit.conditions {
             if !holds(&condition, self.document(condition.id().clone())?.after.as_ref())? {
                 return Err(Failure::Conflict(condition.id().clone()));
@@ -195,7 +198,8 @@ impl Draft<'_> {
         }
         let version = commit.mutations.into_iter().try_fold(0, |_, it| self.mutate(it))?;
         let effects = &self.effects[self.first..];
-        self.database.check_rules(effects)?;
+        let checks_times = !is_undo && Feature::CheckedExpiry.exists_at(self.context.level);
+        self.database.check_rules(effects, checks_times)?;
         self.database.check_unique_paths(effects)?;
         match self.database.unclaimed(effects, &self.context.claimed) {
             Some(effect) => Err(Failure::Unclaimed(effect.id.clone())),

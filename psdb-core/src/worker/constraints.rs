@@ -1,6 +1,6 @@
 //! Answers questions about constraints: which documents break a rule, and how many wait for expiry.
 //!
-//! The search for violators runs the lambda exactly as a write would. It takes bounded steps, each
+//! The search for violators judges a document exactly as a write would. It takes bounded steps, each
 //! on a new snapshot, and the worker keeps nothing between them.
 //!
 //! **See also:** `client::admin::redefine` for why this search misses no document.
@@ -10,11 +10,13 @@ use std::time::Duration;
 use super::Core;
 use super::expiry::Caller;
 use super::service::Answer;
-use crate::protocol::{ConstraintRequest, ConstraintResponse, ShardRequest, VIOLATOR_EXAMPLES};
-use crate::query::{Predicate, Verdict, id_of};
+use crate::protocol::{
+    ConstraintRequest, ConstraintResponse, IndexDefinition, ShardRequest, VIOLATOR_EXAMPLES,
+};
+use crate::query::id_of;
 use crate::raft::Group;
-use crate::shard::{DatabaseView, Shard};
-use crate::types::{DatabaseId, DocumentId, Result, ShardId};
+use crate::shard::{DatabaseView, Rule, Shard};
+use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId};
 
 /// The most documents of one step. With the slowest lambda they take about half a second.
 const STEP_DOCUMENTS: usize = 5_000;
@@ -46,9 +48,9 @@ impl Core {
             ConstraintRequest::Backlog => ConstraintResponse::Backlog(
                 self.expiry.count_due(replica, view, self.env.now()).await?,
             ),
-            ConstraintRequest::Violators { lambda, after } => {
+            ConstraintRequest::Violators { rule, after } => {
                 self.cursors
-                    .in_turn(&running, move || violators(&view, &lambda, after.as_ref()))
+                    .in_turn(&running, move || violators(&view, rule, after.as_ref()))
                     .await?
             }
         })
@@ -57,20 +59,19 @@ impl Core {
 
 fn violators(
     view: &DatabaseView,
-    lambda: &str,
+    rule: IndexDefinition,
     after: Option<&DocumentId>,
 ) -> Result<ConstraintResponse> {
-    Predicate::checked(lambda)?;
-    let predicate = Predicate::compile(lambda);
+    let rule = Rule::of(&rule.checked()?)
+        .ok_or_else(|| Error::InvalidRequest { reason: "this is no rule".into() })?;
     let (mut count, mut examples, mut next) = (0, Vec::new(), None);
     let mut bytes = 0;
     for (seen, document) in (1..).zip(view.documents(after)) {
         let document = document?;
-        let verdict = predicate.judge(&document);
-        if verdict != Verdict::True {
+        if let Some(reason) = rule.objection(None, &document) {
             count += 1;
             if examples.len() < VIOLATOR_EXAMPLES {
-                examples.push((id_of(&document).into(), verdict.to_string()));
+                examples.push((id_of(&document).into(), reason));
             }
         }
         bytes += document.bytes().len();

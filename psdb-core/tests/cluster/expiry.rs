@@ -1,10 +1,10 @@
 //! Proves that a document is there until its time and gone from then on, for every read and write,
-//! and that one wrong clock deletes nothing.
+//! that no write stores an unclear time, and that one wrong clock deletes nothing.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use psdb_core::client::Expiry;
+use psdb_core::client::{Expiry, TimeUnit};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::{Env, SimDisk};
 use psdb_core::raft::Role;
@@ -140,7 +140,7 @@ async fn a_backlog_is_reported_and_deleted() {
     let sessions = sessions(&cluster, 1).await;
     let ends = after(&cluster, Duration::from_millis(1_234));
     let all = (0..3_500).map(|n| json!({"_id": format!("{n:04}"), "ends": ends}));
-    sessions.insert_all(all.chain([json!({"ends": 1_700_000_000})])).await.expect("inserts");
+    sessions.insert_all(all.chain([json!({"ends": 0})])).await.expect("inserts");
 
     pass(&cluster, ends).await;
     assert_eq!(sessions.get(&"3499".into()).await, Ok(None));
@@ -215,7 +215,7 @@ async fn a_write_does_not_find_what_a_transaction_has_just_left_expired() -> psd
     cluster.delay(5 * MILLISECOND);
     for round in 0..20 {
         let ids = [0, 1, 2, 3].map(|n| format!("{round}-{n}"));
-        let expired = ids.each_ref().map(|id| json!({"_id": id, "ends": "2020-01-01"}));
+        let expired = ids.each_ref().map(|id| json!({"_id": id, "ends": "2020-01-01T00:00Z"}));
         sessions.insert_all_or_none(expired).await?;
         let updated = sessions.update_one(&ids[0].as_str().into(), &json!({"ends": null})).await;
         assert!(matches!(updated, Err(Error::DocumentNotFound { .. })), "{round}: {updated:?}");
@@ -239,58 +239,151 @@ async fn wrong_expiry_is_refused() {
     }
 
     notes.set_expiry(Expiry::after("at", Duration::MAX)).await.expect("any age is allowed");
-    notes.insert_one(&json!({"at": "1970-01-01"})).await.expect("inserts");
+    notes.insert_one(&json!({"at": "1970-01-01T00:00Z"})).await.expect("inserts");
     assert_eq!(notes.count_all().await.expect("counts").count, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_expiry_that_does_not_fit_the_documents_has_a_note() -> psdb_core::Result<()> {
-    use psdb_core::client::TimeUnit::{Milliseconds, Seconds};
-
+async fn a_new_expiry_tells_seconds_from_milliseconds() -> psdb_core::Result<()> {
     let cluster = three_and_three(1).start().await?;
-    let later = cluster.env().now().0 + 3_600_000;
-    let cases = [
-        (json!({"a": {"b": later}}), Milliseconds, None),
-        (json!({"a": {"b": later / 1_000}}), Seconds, None),
-        (json!({"a": {"b": "2999-01-01"}}), Seconds, None),
-        (json!({"a": {"b": "2999-01-01T10:00-05:00"}}), Milliseconds, None),
-        (json!({"a": {"b": later / 1_000}}), Milliseconds, Some("look like seconds")),
-        (json!({"a": {"b": later}}), Seconds, Some("look like milliseconds")),
-        (json!({"a": {"b": later * 1_000}}), Milliseconds, Some("look like microseconds")),
-        (json!({"a": {"b": later as f64 * 1e6}}), Seconds, Some("or nanoseconds")),
-        (json!({"a": {"b": "tomorrow"}}), Milliseconds, Some("is a time")),
-        (json!({"a": {"c": later}}), Milliseconds, Some("no document has")),
-        (json!({"a": {"b": "2999-01-01T10:00"}}), Milliseconds, Some("without a zone")),
-    ];
-    for (number, (document, unit, expected)) in cases.into_iter().enumerate() {
-        let database = cluster.client().create_database(&format!("t{number}")).await?;
-        assert_eq!(database.set_expiry_in(Expiry::at("a.b"), unit).await?, None, "it is empty");
-        // The document is not among the first ones.
-        database.insert_all(vec![json!({}); 1_200 * (number % 2)]).await?;
-        database.insert_one(&document).await?;
-        let note = database.set_expiry_in(Expiry::at("a.b"), unit).await?;
-        assert_eq!(note.is_some(), expected.is_some(), "{document}: {note:?}");
-        assert!(note.zip(expected).is_none_or(|(note, part)| note.contains(part)), "{document}");
+    let sessions = cluster.client().create_database("sessions").await?;
+    let now = cluster.env().now().0 as f64 / 1_000.0;
+    let times = [now - 0.5, now + 100.5, (now - 1.0) * 1e3, (now + 100.0) * 1e3, 0.0];
+    sessions.insert_all(times.map(|exp| json!({"exp": exp}))).await?;
+
+    sessions.set_expiry(Expiry::at("exp")).await?;
+    assert_eq!(sessions.count_all().await?.count, 3);
+    restart_everything(&cluster).await;
+    cluster.env().sleep(Duration::from_secs(101)).await;
+    assert_eq!(sessions.count_all().await?.count, 1, "0 means never");
+    assert_eq!(sessions.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Auto));
+    Ok(())
+}
+
+/// A unique index sends writes through transactions of the client, which checks them first.
+#[tokio::test(start_paused = true)]
+async fn no_way_of_writing_stores_an_unclear_time() -> psdb_core::Result<()> {
+    let clusters = [embedded(3_218).await, three_and_three(3_219).start().await?];
+    for (cluster, is_unique) in clusters.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let name = format!("unique-{is_unique}");
+        let offers = cluster.client().create_database(&name).shards(2).await?;
+        if is_unique {
+            offers.create_index("u").unique().await?;
+        }
+        // This client does not learn of the expiry.
+        let unaware = cluster.new_client().database(&name);
+        let id = unaware.insert_one(&json!({"n": 1, "u": 0, "ends": null})).await?.id;
+        offers.set_expiry(Expiry::at("ends")).await?;
+
+        for ends in [json!("2999-01-01T12:00"), json!("2999-01-01"), json!(3_600), json!(false)] {
+            let unclear = json!({"u": 1, "ends": ends});
+            let computed = lambda("lambda d: {'ends': ends}").bind("ends", &ends);
+            let transaction = cluster.client().begin();
+            offers.within(&transaction).update_one(&id, &unclear).await?;
+            let results = [
+                transaction.commit().await.map(drop),
+                unaware.insert_one(&unclear).await.map(drop),
+                offers.insert_one(&unclear).await.map(drop),
+                offers.insert_all([&unclear]).await.map(drop),
+                offers.insert_all_or_none([&json!({}), &unclear]).await.map(drop),
+                offers.update_one(&id, &unclear).await.map(drop),
+                offers.update_one(&id, &computed).await.map(drop),
+                offers.replace_one(&id, &unclear).await.map(drop),
+                offers.update_many(ALL, &unclear).await.map(drop),
+                offers.find_one_and_update(ALL, &unclear).await.map(drop),
+            ];
+            for (way, result) in results.into_iter().enumerate() {
+                let refusal = result.expect_err("it is unclear").to_string();
+                assert!(refusal.contains("'expiry': 'ends' has"), "{name}, {way}: {refusal}");
+            }
+        }
+        let all: Vec<Document> = offers.find_all().await?.try_collect().await?;
+        assert_eq!(all.iter().map(Document::version).collect::<Vec<_>>(), [1]);
+
+        // The other client still believes in the expiry.
+        unaware.drop_expiry().await?;
+        offers.insert_one(&json!({"u": 2, "ends": "soon"})).await?;
     }
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_unit_applies_to_the_documents_that_are_there() -> psdb_core::Result<()> {
-    use psdb_core::client::TimeUnit;
+async fn a_new_expiry_over_unclear_times_changes_nothing() -> psdb_core::Result<()> {
+    let cluster = embedded(3_220).await;
+    let sessions = sessions(&cluster, 2).await;
+    let times = [("a", "2001-01-01T00:00Z"), ("b", "2001-01-01T00:00"), ("c", "never")];
+    sessions.insert_all(times.map(|(id, until)| json!({"_id": id, "until": until}))).await?;
 
-    let cluster = three_and_three(1).start().await?;
-    let sessions = cluster.client().create_database("sessions").await?;
-    let now = cluster.env().now().0 as f64 / 1_000.0;
-    sessions.set_expiry(Expiry::at("exp")).await?;
-    sessions.insert_all([now - 0.5, now + 100.5, 0.0].map(|exp| json!({"exp": exp}))).await?;
-    assert_eq!(sessions.count_all().await?.count, 3);
+    let refused = sessions.set_expiry(Expiry::at("until")).await;
+    let Err(Error::Violators { count, examples, .. }) = refused else { panic!("{refused:?}") };
+    assert_eq!((count, examples), (2, vec!["b".into(), "c".into()]));
+    assert_eq!(sessions.constraints().await?.expiry.map(|it| it.expiry), Some(Expiry::at("ends")));
+    sessions.insert_one(&json!({"until": "later"})).await?;
+    assert_eq!(sessions.count_all().await?.count, 4);
+    Ok(())
+}
 
-    sessions.set_expiry_in(Expiry::at("exp"), TimeUnit::Seconds).await?;
-    assert_eq!(sessions.count_all().await?.count, 2);
-    restart_everything(&cluster).await;
-    cluster.env().sleep(Duration::from_secs(101)).await;
-    assert_eq!(sessions.count_all().await?.count, 1, "0 means never");
-    assert_eq!(sessions.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Seconds));
+/// The write begins a little later in each round, so it meets every step of the call.
+#[tokio::test(start_paused = true)]
+async fn either_the_expiry_or_a_concurrent_unclear_write_is_refused() -> psdb_core::Result<()> {
+    let cluster = three_and_three(3_221).start().await?;
+    let (writer, mut winners) = (cluster.new_client(), Vec::new());
+    cluster.delay(5 * MILLISECOND);
+    for round in 0..30 {
+        let name = format!("round-{round}");
+        let offers = cluster.client().create_database(&name).shards(2).await?;
+        let write = async {
+            cluster.env().sleep(8 * round * MILLISECOND).await;
+            writer.database(&name).insert_one(&json!({"ends": "2001-01-01T00:00"})).await
+        };
+        let (set, written) = tokio::join!(offers.set_expiry(Expiry::at("ends")), write);
+        assert_ne!(set.is_ok(), written.is_ok(), "{round}: {set:?}, {written:?}");
+        assert_eq!(offers.count_all().await?.count, u64::from(written.is_ok()));
+        assert_eq!(offers.insert_one(&json!({"ends": "soon"})).await.is_ok(), set.is_err());
+        winners.push(set.is_ok());
+    }
+    assert!(winners.contains(&true) && winners.contains(&false), "{winners:?}");
+    Ok(())
+}
+
+/// Only an undo can bring unclear times under an expiry, so it stands in for the data of 0.1.3.
+#[tokio::test(start_paused = true)]
+async fn an_expiry_that_is_there_keeps_its_meaning_and_its_documents() -> psdb_core::Result<()> {
+    let cluster = three_and_three(3_222).start().await?;
+    let client = cluster.client();
+    let old = client.create_database("old").unique("u").shards(1).await?;
+    old.enable_feed(psdb_core::client::Retention::default()).await?;
+    let local = json!({"_id": "local", "u": 1, "ends": "2999-01-01T12:00"});
+    old.insert_all([local, json!({"_id": "seconds", "u": 2, "ends": 1_000_000_000})]).await?;
+    let before = psdb_core::client::FeedPlace::token(old.feed_token().await?);
+    old.delete_one(&"local".into()).await?;
+    old.update_one(&"seconds".into(), &json!({"ends": 0})).await?;
+    old.set_expiry_in(Expiry::at("ends"), TimeUnit::Milliseconds).await?;
+    let undone = old.apply_undo(&old.undo_from(before).plan().await?.plan).await?;
+    assert_eq!((undone.inserted, undone.replaced, undone.conflicts), (1, 1, 0));
+
+    let disk = std::sync::Arc::new(SimDisk::new());
+    old.reshard(2).await?;
+    client.backup_to("/saved").on_disk(disk.clone()).await?;
+    let other = embedded(3_223).await;
+    other.client().restore_from("/saved").on_disk(disk).await?;
+
+    for old in [old, other.client().database("old")] {
+        old.set_expiry(Expiry::at("ends")).await?;
+        let unit = old.constraints().await?.expiry.map(|it| it.unit);
+        assert_eq!(unit, Some(TimeUnit::Milliseconds));
+        assert_eq!(old.update_many("lambda d: True", &json!({"n": 1})).await?.matched, 2);
+        old.replace_one(&"seconds".into(), &json!({"ends": 1_000_000_000})).await?;
+
+        let refused = old.update_one(&"seconds".into(), &json!({"ends": 1_000_000_001})).await;
+        assert!(matches!(refused, Err(Error::RuleViolated { .. })), "{refused:?}");
+        let refused = old.set_expiry_in(Expiry::at("ends"), TimeUnit::Auto).await;
+        assert!(matches!(refused, Err(Error::Violators { count: 1, .. })), "{refused:?}");
+        assert_eq!(old.count_all().await?.count, 2);
+
+        old.update_one(&"local".into(), &json!({"ends": "2999-01-01T12:00Z"})).await?;
+        old.set_expiry_in(Expiry::at("ends"), TimeUnit::Auto).await?;
+        assert_eq!(old.count_all().await?.count, 1);
+    }
     Ok(())
 }

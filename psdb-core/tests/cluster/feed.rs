@@ -68,7 +68,7 @@ async fn every_change_is_an_event() -> Result<()> {
     notes.update_one(&a, "lambda d: {'n': d['n'] + 1}").await?;
     notes.update_many("lambda d: True", &json!({"n": 3})).await?;
     notes.delete_one(&a).await?;
-    notes.insert_one(&json!({"_id": "a", "n": 4, "ends": "2020-01-01"})).await?;
+    notes.insert_one(&json!({"_id": "a", "n": 4, "ends": "2020-01-01T00:00Z"})).await?;
     notes.insert_one(&json!({"_id": "a", "n": 5})).await?;
     cluster.client().clear_database("notes").await?;
     notes.insert_one(&json!({"_id": "a", "n": 6})).await?;

@@ -367,7 +367,7 @@ async fn a_cycle_beyond_a_transaction_is_refused_before_any_write() -> Result<()
 #[tokio::test(start_paused = true)]
 async fn documents_that_would_expire_again_stay_in_the_feed() -> Result<()> {
     let (_cluster, notes) = embedded().await?;
-    let documents = [("a", "2020-01-01"), ("b", "1990-01-01")];
+    let documents = [("a", "2020-01-01T00:00Z"), ("b", "1990-01-01T00:00Z")];
     notes.insert_all(documents.map(|(id, at)| json!({"_id": id, "n": 1, "at": at}))).await?;
     let before = FeedPlace::token(notes.feed_token().await?);
     notes.set_expiry(Expiry::at("at")).await?;

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
 
 from . import _arguments, _native
@@ -50,16 +49,13 @@ from ._reports import (
 from ._results import Page, Results
 from ._runner import Runner, need_blocking, nothing, run_or_else, same
 from ._values import Vector, is_array, plain
-from ._warnings import Skipped, counted, noted, warn_of_missing_zone, warn_of_skipped
+from ._warnings import Skipped, counted, noted, warn_of_skipped
 
 if TYPE_CHECKING:
     from ._transaction import Snapshot, Transaction
 
 T = TypeVar("T")
 V = TypeVar("V")
-
-# How many documents of `insert_many` are checked for times without a zone.
-_CHECKED_DOCUMENTS = 100
 
 
 class Database(Generic[T]):
@@ -103,7 +99,7 @@ class Database(Generic[T]):
     def insert(self, document: T) -> str:
         """Inserts a document, and returns its `_id`. One without an `_id` gets a new one."""
         fields = _arguments.document(document, self._model)
-        return self._run(self._documents.insert(fields), self._checking([fields], str))
+        return self._run(self._documents.insert(fields), str)
 
     def insert_many(
         self, documents: Iterable[T], *, atomic: bool = False, drop_metadata: bool = False
@@ -115,9 +111,8 @@ class Database(Generic[T]):
         keep their `_id`, and get a new version and new times.
         """
         checked = documents_in(documents, self._model, drop_metadata)
-        first = list(islice(checked, _CHECKED_DOCUMENTS))
-        call = self._documents.insert_many(chain(first, checked), atomic)
-        return self._run(call, self._checking(first, list))
+        call = self._documents.insert_many(checked, atomic)
+        return self._run(call, list)
 
     def insert_stream(self, documents: Iterable[T], *, drop_metadata: bool = False) -> int:
         """As `insert_many`, in batches and in constant memory. Returns how many were inserted.
@@ -129,9 +124,7 @@ class Database(Generic[T]):
         if self._client.has_key():
             raise InvalidArgument("a stream is many writes, so it takes no key; use insert_many")
         checked = documents_in(documents, self._model, drop_metadata)
-        first = list(islice(checked, 1))
-        stream = Stream(self._documents, chain(first, checked), self._checking(first, list))
-        return stream.run(self._run)
+        return Stream(self._documents, checked).run(self._run)
 
     @overload
     def update(
@@ -195,7 +188,7 @@ class Database(Generic[T]):
             model, "update", patch, parameters, unset, upsert, if_version, if_created_at, returning
         )
         call = self._documents.write_one(id, write)
-        return self._run(call, self._checking([patch], self._written if returning else nothing))
+        return self._run(call, self._written if returning else nothing)
 
     @overload
     def replace(
@@ -248,7 +241,7 @@ class Database(Generic[T]):
         options = (upsert, if_version, if_created_at, returning)
         write, _ = change(self._model, "replace", document, parameters, (), *options)
         call = self._documents.write_one(id, write)
-        return self._run(call, self._checking([document], self._written))
+        return self._run(call, self._written)
 
     @overload
     def delete(
@@ -285,7 +278,7 @@ class Database(Generic[T]):
         """Updates or inserts the document with these values of a unique index. Returns its id."""
         patch = fields_to_set(fields, self._model)
         call = self._documents.upsert_by(self._index(index), patch)
-        return self._run(call, self._checking([patch], str))
+        return self._run(call, str)
 
     def find_and_update(
         self,
@@ -302,7 +295,7 @@ class Database(Generic[T]):
         write, taken = change(self._model, "update", patch, parameters, unset, returning=returning)
         first = query(self._model, filter, None, sort, descending, taken=taken)
         call = self._documents.write_first(first, write)
-        return self._run(call, self._checking([patch], self._written))
+        return self._run(call, self._written)
 
     def find_and_delete(
         self,
@@ -330,7 +323,7 @@ class Database(Generic[T]):
         write, taken = change(self._model, "update", patch, parameters, unset)
         matching = query(self._model, _given(filter), None, taken=taken)
         call = self._documents.write_all(matching, write)
-        return self._run(call, self._checking([patch], counted))
+        return self._run(call, counted)
 
     def delete_many(self, filter: Lambda[T], *, parameters: Parameters = None) -> int:
         """Deletes all documents that match, one by one. Returns how many were deleted."""
@@ -704,15 +697,15 @@ class Database(Generic[T]):
         field: str,
         *,
         after: Seconds | None = None,
-        unit: Literal["milliseconds", "seconds"] = "milliseconds",
+        unit: Literal["auto", "milliseconds", "seconds"] | None = None,
     ) -> None:
         """Deletes each document at the time in its `field`, or this long after that time.
 
-        A number in the field counts `unit` since 1970; `time.time()` has seconds. Warns if the
-        expiry does not seem to fit the documents.
+        The field has a time with a zone, a number since 1970, or `None` or 0 for never. Other
+        values are refused. Without a `unit`, seconds and milliseconds are told apart by size.
         """
         path = stored_path(self._model, field)
-        return self._run(self._definitions().set_expiry(self.name, path, after, unit), noted)
+        return self._run(self._definitions().set_expiry(self.name, path, after, unit), nothing)
 
     def drop_expiry(self) -> None:
         """Stops the expiry of documents."""
@@ -887,16 +880,6 @@ class Database(Generic[T]):
     def _ranking(self, call: _native.Call, select: object, with_score: bool) -> Results[Any]:
         read = same if select else self._read
         return Results(self._run, call, (lambda it: (read(it[0]), it[1])) if with_score else read)
-
-    def _checking(self, written: list[object], decode: Callable[[Any], V]) -> Callable[[Any], V]:
-        """Adds a check to `decode`. It runs after the write, when the client knows the expiry."""
-
-        def checked(result: Any) -> V:
-            if path := self._documents.expiry_path():
-                warn_of_missing_zone(path, written)
-            return decode(result)
-
-        return checked
 
     def _written(self, document: object) -> T | None:
         try:

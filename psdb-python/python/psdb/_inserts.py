@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from . import _arguments
@@ -39,12 +39,9 @@ def documents_in(given: Any, model: type | None, drop_metadata: bool) -> Iterato
 class Stream:
     """Inserts documents batch by batch, and counts them."""
 
-    def __init__(
-        self, target: Documents, documents: Iterator[object], decode: Callable[[Any], list[str]]
-    ):
+    def __init__(self, target: Documents, documents: Iterator[object]):
         self._target = target
         self._documents = documents
-        self._decode = decode
         self._count = 0
 
     def run(self, run: Runner) -> int:
@@ -73,8 +70,8 @@ class Stream:
             error.add_note(f"{self._count} documents were inserted before")
             raise
 
-    def _add(self, reply: object) -> None:
-        self._count += len(self._decode(reply))
+    def _add(self, ids: list[str]) -> None:
+        self._count += len(ids)
 
     def _after_others(self, error: Error) -> Error:
         if self._count == 0:

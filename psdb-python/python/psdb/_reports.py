@@ -60,7 +60,7 @@ class ExpiryInfo(TypedDict):
 
     field: str
     after: float | None
-    unit: Literal["milliseconds", "seconds"]
+    unit: Literal["auto", "milliseconds", "seconds"]
     backlog: int
 
 

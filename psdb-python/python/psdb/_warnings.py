@@ -1,21 +1,16 @@
-"""Warnings about documents and their expiry. They point to the line of the caller."""
+"""Warnings about documents. They point to the line of the caller."""
 
 import os
-import re
 import sys
 import warnings
-from collections.abc import Iterable, Mapping
-from datetime import datetime
 from types import FrameType
 
 from ._errors import FieldWarning, SkippedWarning
-from ._values import is_dataclass, is_pydantic, plain
 
 # How many documents were skipped, the id of the first, and its exception.
 Skipped = tuple[int, str, str] | None
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
-_TIME_WITHOUT_ZONE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d[\d:.]*")
 
 
 def warn(message: str, category: type[Warning] = SkippedWarning) -> None:
@@ -51,16 +46,3 @@ def noted(note: str | None) -> None:
     """Decodes the result of a call that may have a note."""
     if note:
         warn(note, UserWarning)
-
-
-def warn_of_missing_zone(path: list[str], documents: Iterable[object]) -> None:
-    """Warns if a document has a time without a zone at `path`, the field of its expiry."""
-    for value in documents:
-        for name in path:
-            if is_dataclass(type(value)) or is_pydantic(type(value)):
-                value = plain(value)
-            value = value.get(name) if isinstance(value, Mapping) else None
-        is_naive = isinstance(value, datetime) and value.utcoffset() is None
-        if is_naive or (isinstance(value, str) and _TIME_WITHOUT_ZONE.fullmatch(value)):
-            said = f"{'.'.join(path)!r} has a time without a zone, which the expiry reads as UTC"
-            return warn(f"{said}; use datetime.now(UTC), or add .astimezone()", UserWarning)

@@ -134,7 +134,7 @@ fn definition(name: &IndexName) -> String {
         DefinitionName::Rule(name) | DefinitionName::PendingRule(name) => {
             format!("rule '{}'", shortened(name))
         }
-        DefinitionName::Expiry => "expiry".into(),
+        DefinitionName::Expiry | DefinitionName::PendingExpiry => "expiry".into(),
         DefinitionName::Feed => "feed".into(),
         DefinitionName::Migration => "migration".into(),
     }

@@ -230,14 +230,15 @@ impl DatabaseService for Api {
         let v1::SetExpiryRequest { database, expiry, .. } = request.get_ref();
         let database = self.admit(&request).await?.database(database);
         let expiry = expiry.clone().unwrap_or_default();
-        let unit =
-            if expiry.unit.is_empty() { Ok(TimeUnit::default()) } else { expiry.unit.parse() };
+        let unit = (!expiry.unit.is_empty()).then(|| expiry.unit.parse::<TimeUnit>()).transpose();
         let unit = unit.map_err(|error| fields::failed_in(&error, "expiry.unit"))?;
-        let note = database
-            .set_expiry_in(database::to_expiry(expiry), unit)
-            .await
-            .map_err(|error| fields::failed_setting(&error, "expiry"))?;
-        Ok(Response::new(v1::SetExpiryResponse { note: note.unwrap_or_default() }))
+        let expiry = database::to_expiry(expiry);
+        let set = match unit {
+            Some(unit) => database.set_expiry_in(expiry, unit).await,
+            None => database.set_expiry(expiry).await,
+        };
+        set.map_err(|error| fields::failed_setting(&error, "expiry"))?;
+        Ok(Response::new(v1::SetExpiryResponse {}))
     }
 
     async fn delete_expiry(

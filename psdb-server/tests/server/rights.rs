@@ -582,7 +582,15 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (
             ShardRequest::Constraint {
                 database,
-                request: ConstraintRequest::Violators { lambda: filter(), after: None },
+                request: ConstraintRequest::Violators {
+                    rule: psdb::protocol::Definition::Rule {
+                        name: "r",
+                        lambda: &filter(),
+                        pending: None,
+                    }
+                    .into(),
+                    after: None,
+                },
             },
             "admin",
         ),

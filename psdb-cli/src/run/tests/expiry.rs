@@ -16,7 +16,7 @@ async fn the_backlog_of_the_old_expiry_is_counted() {
     }
 
     let mut shell = Session::new(cluster.client());
-    shell.run(&["create bank", r#"insert {"ends": "2001-01-01"}"#]).await.expect("valid");
+    shell.run(&["create bank", r#"insert {"ends": "2001-01-01T00:00Z"}"#]).await.expect("valid");
     for (line, overdue) in [
         ("expiry set ends", None),
         ("expiry set ends", None),

@@ -18,6 +18,7 @@ use crate::protocol::{
 };
 use crate::query::time_field::TimeUnit;
 use crate::query::{Lambda, Predicate};
+use crate::shard;
 use crate::transport::BoxFuture;
 use crate::types::{
     DatabaseId, DocumentId, Error, FieldPath, IndexName, Result, ShardId, validate_rule_name,
@@ -63,9 +64,9 @@ pub struct Rule {
 
 /// When a document expires.
 ///
-/// The field has a time as ISO 8601 text, in UTC unless it has an offset, or as milliseconds since
-/// 1970 from 10^11 on. A document without such a value never expires. For seconds, call
-/// [`Database::set_expiry_in`].
+/// The field has a time as ISO 8601 text with an offset, or as a number since 1970
+/// ([`TimeUnit`]). A document without the field, or with null or 0 in it, never expires. A write of
+/// any other value fails with [`Error::RuleViolated`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// At the time in a field.
@@ -113,7 +114,8 @@ impl Expiry {
         let path = IndexDefinition::for_constraint(Some("expiry"), std::slice::from_ref(field))?;
         let path = path.fields.concat();
         let age_millis = age.map(|age| u64::try_from(age).unwrap_or(u64::MAX));
-        IndexDefinition::from(Definition::Expiry { path: &path, age_millis, unit }).checked()
+        IndexDefinition::from(Definition::Expiry { path: &path, age_millis, unit, pending: None })
+            .checked()
     }
 
     fn of(definition: &IndexDefinition) -> Option<Expiry> {
@@ -184,8 +186,12 @@ impl<T: FromDocument> Database<T> {
     /// From then on no read returns a document whose time has passed, except stale reads, and
     /// queries while there is a backlog ([`ExpiryInfo::backlog`]).
     ///
+    /// A new expiry has the unit [`TimeUnit::Auto`], and reads all documents twice to check their
+    /// times. If the database has this one in milliseconds, it stays as it is.
+    ///
     /// # Errors
     ///
+    /// [`Error::Violators`] with the documents whose field is no clear time; nothing is changed.
     /// [`Error::InvalidName`] or [`Error::InvalidRequest`] for the field,
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     ///
@@ -200,31 +206,24 @@ impl<T: FromDocument> Database<T> {
     /// let cluster = Cluster::memory().await?;
     /// let offers = cluster.client().create_database("offers").await?;
     /// offers.set_expiry(Expiry::at("ends")).await?;
-    /// offers.insert_all([json!({"ends": "2020-01-01"}), json!({"ends": "2999-01-01"})]).await?;
+    /// offers.insert_one(&json!({"ends": "2020-01-01T00:00Z"})).await?;
+    /// offers.insert_one(&json!({"ends": "2999-01-01T00:00Z"})).await?;
     /// assert_eq!(offers.count_all().await?.count, 1);
     /// # Ok::<(), psdb_core::Error>(())
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn set_expiry(&self, expiry: Expiry) -> Result<()> {
-        let (database, wanted) = (self.untyped(), expiry.definition(TimeUnit::default())?);
-        database.define_expiry_once(&wanted).await
+        self.untyped().choose_expiry(expiry, None).await
     }
 
     /// As [`Database::set_expiry`], with the unit of the numbers in the field.
     ///
-    /// Returns a sentence for people if the expiry does not seem to fit the documents: none has the
-    /// field or a time in it, the numbers look like another unit, or times have no zone. The expiry
-    /// is set all the same.
-    ///
     /// # Errors
     ///
     /// As [`Database::set_expiry`].
-    pub async fn set_expiry_in(&self, expiry: Expiry, unit: TimeUnit) -> Result<Option<String>> {
-        let (database, wanted) = (self.untyped(), expiry.definition(unit)?);
-        // Afterwards only the documents would be left that do not expire.
-        let note = database.expiry_note(&wanted).await;
-        database.define_expiry_once(&wanted).await.map(|()| note)
+    pub async fn set_expiry_in(&self, expiry: Expiry, unit: TimeUnit) -> Result<()> {
+        self.untyped().choose_expiry(expiry, Some(unit)).await
     }
 
     /// Ends expiry, if the database has it. When this returns, no document expires any more.
@@ -239,10 +238,39 @@ impl<T: FromDocument> Database<T> {
 }
 
 impl Database {
-    async fn define_expiry_once(&self, wanted: &IndexDefinition) -> Result<()> {
-        self.once(LongChange::Define(wanted), self.define_expiry(Some(wanted.clone())))
-            .await
-            .map(drop)
+    /// Sets an expiry. A new one is checked against the documents.
+    #[inline(never)]
+    fn choose_expiry(&self, expiry: Expiry, unit: Option<TimeUnit>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.check_alone("changing a constraint")?;
+            // Before 0.2.0 a call without a unit meant milliseconds, and programs repeat that call.
+            let asked = expiry.definition(unit.unwrap_or(TimeUnit::Milliseconds))?;
+            let define = async {
+                let known = self.definitions().await?;
+                let unit = if known.contains(&asked) { Some(asked.time_unit()) } else { unit };
+                let wanted = expiry.definition(unit.unwrap_or_default())?;
+                if shard::Rule::of(&wanted).is_some() {
+                    self.establish_rule(&wanted, &known).await?;
+                    self.await_expiry().await
+                } else {
+                    self.define_expiry(Some(wanted)).await
+                }
+            };
+            self.once(LongChange::Define(&asked), Box::pin(define)).await.map(drop)
+        })
+    }
+
+    /// Sets a rule, or an expiry that has one, beside the `known` definitions.
+    async fn establish_rule(
+        &self,
+        wanted: &IndexDefinition,
+        known: &[IndexDefinition],
+    ) -> Result<()> {
+        // One that cannot be set should not refuse writes, not even for a moment.
+        if !known.contains(wanted) {
+            self.refuse_violators(wanted).await?;
+        }
+        self.establish(wanted).await
     }
 
     #[inline(never)]
@@ -273,13 +301,7 @@ impl Database {
             validate_rule_name(name)?;
             let lambda = Predicate::checked(&Lambda::explicit_text(&rule.to_text()?)?)?;
             let wanted = Definition::Rule { name, lambda: &lambda, pending: None }.into();
-            let define = async {
-                // A rule that cannot be set should not refuse writes, not even for a moment.
-                if !self.definitions().await?.contains(&wanted) {
-                    self.refuse_violators(name, &lambda).await?;
-                }
-                self.establish(&wanted).await
-            };
+            let define = async { self.establish_rule(&wanted, &self.definitions().await?).await };
             self.once(LongChange::Define(&wanted), Box::pin(define)).await.map(drop)
         })
     }
@@ -305,7 +327,8 @@ impl Database {
             let pending = IndexName::from(DefinitionName::PendingRule(name));
             let was_pending = self.definitions().await?.iter().any(|it| it.name == pending);
             if was_pending {
-                self.define(&pending, None).await?;
+                self.define(std::slice::from_ref(&pending), None).await?;
+                self.await_shards(&pending).await?;
             }
             if !was_set && !was_pending {
                 return Err(Error::RuleNotFound { name: name.into() });
@@ -314,36 +337,40 @@ impl Database {
         })
     }
 
-    /// Sets or drops expiry, and waits until its index is built.
+    /// Sets or drops expiry without a look at the documents, and waits until its index is built.
     #[inline(never)]
     pub(crate) fn define_expiry(
         &self,
         expiry: Option<IndexDefinition>,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let name = IndexName::from(DefinitionName::Expiry);
-            let mut is_built = self.define(&name, expiry.as_ref()).await?;
-            let mut wait = BuildWait::new();
-            while !is_built {
-                // It stays defined, and begins when its index has found room.
-                wait.pause(self).await.map_err(Error::unsettled)?;
-                is_built = self.await_shards(&name).await?;
-            }
-            Ok(())
+            let names =
+                [DefinitionName::PendingExpiry, DefinitionName::Expiry].map(IndexName::from);
+            self.define(&names, expiry.as_ref()).await?;
+            self.await_shards(&names[0]).await?;
+            self.await_expiry().await
         })
     }
 
-    /// Replaces or removes one definition on all shards. Returns whether its index is built.
-    async fn define(&self, name: &IndexName, wanted: Option<&IndexDefinition>) -> Result<bool> {
+    /// Waits until all shards have the expiry of the masters, and have built its index.
+    async fn await_expiry(&self) -> Result<()> {
+        let (name, mut wait) = (IndexName::from(DefinitionName::Expiry), BuildWait::new());
+        while !self.await_shards(&name).await? {
+            // It stays defined, and begins when its index has found room.
+            wait.pause(self).await.map_err(Error::unsettled)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the definitions with these names by at most one.
+    async fn define(&self, names: &[IndexName], wanted: Option<&IndexDefinition>) -> Result<()> {
         let edit = |all: &mut Vec<IndexDefinition>| {
-            if wanted.is_none_or(|wanted| !all.contains(wanted)) {
-                all.retain(|known| known.name != *name);
-                all.extend(wanted.cloned());
-            }
+            all.retain(|known| !names.contains(&known.name) || Some(known) == wanted);
+            let missing = wanted.filter(|wanted| !all.contains(wanted)).cloned();
+            all.extend(missing);
             Ok(())
         };
-        self.redefine(&edit).await?;
-        self.await_shards(name).await
+        self.redefine(&edit).await.map(drop)
     }
 
     async fn backlog(&self) -> Result<u64> {
@@ -351,10 +378,10 @@ impl Database {
         Ok(asked.await?.iter().map(|answer| answer.response).sum())
     }
 
-    /// Returns [`Error::Violators`] if any document would break this rule.
-    pub(super) async fn refuse_violators(&self, rule: &str, lambda: &str) -> Result<()> {
+    /// Returns [`Error::Violators`] if any document would break this rule or expiry.
+    pub(super) async fn refuse_violators(&self, rule: &IndexDefinition) -> Result<()> {
         let search = |route: Arc<Route>| async move {
-            let on = |shard: &ShardId| self.violators_on(*shard, route.info.id, lambda);
+            let on = |shard: &ShardId| self.violators_on(*shard, route.info.id, rule);
             try_join_all(route.info.shards.iter().map(on)).await
         };
         let deadline = self.router().deadline(self.timeout());
@@ -366,7 +393,7 @@ impl Database {
         examples.truncate(VIOLATOR_EXAMPLES);
         let Some((_, reason)) = examples.first().cloned() else { return Ok(()) };
         let examples = examples.into_iter().map(|(id, _)| id).collect();
-        Err(Error::Violators { rule: rule.into(), count, examples, reason })
+        Err(Error::Violators { rule: shard::Rule::name_of(rule).into(), count, examples, reason })
     }
 
     /// How many documents of a shard would break a rule, and the first of them. The client's
@@ -375,11 +402,11 @@ impl Database {
         &self,
         shard: ShardId,
         database: DatabaseId,
-        lambda: &str,
+        rule: &IndexDefinition,
     ) -> Result<(u64, Vec<(DocumentId, String)>)> {
         let (mut all, mut first, mut after) = (0, Vec::new(), None);
         loop {
-            let call = shard_calls::Violators { database, lambda: lambda.into(), after };
+            let call = shard_calls::Violators { database, rule: rule.clone(), after };
             let deadline = self.router().deadline(self.timeout());
             let shard_calls::FoundViolators { count, examples, next } =
                 self.router().ask_shard(shard, call, deadline).await?;

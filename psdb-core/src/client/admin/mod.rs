@@ -6,7 +6,6 @@ mod activity;
 mod compaction;
 pub(super) mod constraints;
 pub(super) mod databases;
-mod expiry_note;
 mod index_note;
 pub(super) mod indexes;
 mod last_backup;

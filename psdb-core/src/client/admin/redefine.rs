@@ -27,7 +27,7 @@ const ATTEMPTS: usize = 3;
 pub(crate) type Edit<'a> = dyn Fn(&mut Vec<IndexDefinition>) -> Result<()> + Sync + 'a;
 
 impl Database {
-    /// Sets a unique index or a rule. When this succeeds, all documents satisfy it.
+    /// Sets a unique index, a rule or an expiry. If it was not there, all documents then satisfy it.
     pub(crate) async fn establish(&self, wanted: &IndexDefinition) -> Result<()> {
         for _ in 0..ATTEMPTS {
             let attempt = self.router().env().random_u64();
@@ -64,9 +64,10 @@ impl Database {
     /// Waits until all shards enforce a pending definition, and checks the older documents.
     async fn check_documents(&self, pending: &IndexDefinition) -> Result<()> {
         self.await_shards(&pending.name).await?;
-        match pending.rule() {
-            Some((name, lambda)) => self.refuse_violators(name, lambda).await,
-            None => self.claim_old_values(pending).await,
+        if pending.checks_documents() {
+            self.refuse_violators(pending).await
+        } else {
+            self.claim_old_values(pending).await
         }
     }
 
@@ -147,8 +148,8 @@ impl Database {
 /// Makes `wanted` pending, unless it is there already.
 fn begin(all: &mut Vec<IndexDefinition>, wanted: &IndexDefinition, attempt: u64) -> Result<()> {
     let is_wanted = |it: &IndexDefinition| it.confirmed() == *wanted;
-    if wanted.rule().is_some() {
-        // Another attempt at a rule of this name ends here.
+    if wanted.checks_documents() {
+        // Another attempt at a rule of this name, or at an expiry, ends here.
         all.retain(|it| !it.is_pending() || it.confirmed().name != wanted.name || is_wanted(it));
     }
     if all.iter().any(is_wanted) {
@@ -158,7 +159,10 @@ fn begin(all: &mut Vec<IndexDefinition>, wanted: &IndexDefinition, attempt: u64)
     // Unique indexes with different conditions can have the same fields.
     let is_rival = |it: &IndexDefinition| {
         let is_apart = wanted.condition().is_some() && wanted.condition() != it.condition();
-        it.is_ordered() && it.key_fields() == wanted.key_fields() && !is_apart
+        wanted.is_ordered()
+            && it.is_ordered()
+            && it.key_fields() == wanted.key_fields()
+            && !is_apart
     };
     let same = all.iter().position(|it| it.is_listed() && it.name == wanted.name);
     match same.or_else(|| all.iter().position(is_rival)).map(|at| &mut all[at]) {
@@ -172,7 +176,7 @@ fn begin(all: &mut Vec<IndexDefinition>, wanted: &IndexDefinition, attempt: u64)
     Ok(())
 }
 
-/// Replaces `pending`, if it is still there. `next` also replaces an older rule of its name.
+/// Replaces `pending`, if it is still there. `next` also replaces an older definition of its name.
 fn end(all: &mut Vec<IndexDefinition>, pending: &IndexDefinition, next: Option<&IndexDefinition>) {
     if !all.contains(pending) {
         return;

@@ -232,7 +232,7 @@ impl Transaction {
                 .map(|it| IndexDefinition { name: it.name.clone(), fields: it.fields.clone() });
             defined.any(|defined| defined.confirmed() == known.confirmed())
         };
-        if route.info.indexes.iter().filter(|it| it.is_unique() || it.rule().is_some()).all(has) {
+        if route.info.indexes.iter().filter(|it| it.is_unique() || it.checks_documents()).all(has) {
             return Ok(());
         }
         self.router().forget(&route.info.name);

@@ -181,10 +181,10 @@ fn parts_of(
         }
     };
     let mut parts = SortedMap::new();
-    let written = state
-        .writes
-        .iter()
-        .filter_map(|((database, id), write)| Some((write.shard, *database, write.commit(id)?)));
+    let is_undo = state.is_undo;
+    let written = state.writes.iter().filter_map(|((database, id), write)| {
+        Some((write.shard, *database, write.commit(id, is_undo)?))
+    });
     for (shard, database, commit) in written.chain(std::mem::take(&mut state.unread)) {
         let writes = &mut parts.entry(shard).or_insert_with(empty).writes;
         match writes.last_mut().filter(|writes| writes.database == database) {

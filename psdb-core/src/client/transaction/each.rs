@@ -77,7 +77,7 @@ impl Transaction {
                 Some(_) if expired.contains(id) => break,
                 Some(true) => results.push(Ok(inserted)),
                 Some(false) => results.push(Err(Error::DocumentExists { id: id.clone() })),
-                None => match check(&route, (id, &document), own_gains, &owners) {
+                None => match check(&route, (id, &document), own_gains, &owners, false) {
                     Err(Error::UniqueViolation { owner, .. }) if expired.contains(&owner) => break,
                     Err(refusal) => {
                         refused = Some(id);
@@ -106,9 +106,9 @@ impl Transaction {
         Ok(results)
     }
 
-    /// Writes different documents at one moment, so they can exchange unique values. Returns those
-    /// that stay as they are. These keep their values, which may refuse further ones. With
-    /// `all_or_none`, a refusal takes back all writes.
+    /// Gives different documents earlier fields at one moment, so they can exchange unique values.
+    /// Returns those that stay as they are. These keep their values, which may refuse further ones.
+    /// With `all_or_none`, a refusal takes back all writes.
     pub(crate) async fn overwrite_each(
         &self,
         database: &Database,
@@ -117,6 +117,7 @@ impl Transaction {
     ) -> Result<Vec<Refused>> {
         let _turn = self.turn().await?;
         let route = self.route(database).await?;
+        self.0.state.lock().is_undo = true;
         let (mut ids, mut refused) = (Vec::with_capacity(documents.len()), Vec::new());
         for Overwrite { id, stored, fields } in documents {
             let edit = fields.map(|fields| Edit::Replace(Fields::Given(fields.into_bytes())));
@@ -138,7 +139,7 @@ impl Transaction {
         let gains_of = |id: &DocumentId| gains_of.get(id).copied().unwrap_or_default();
         for (id, document) in &ids {
             let Some(document) = document else { continue };
-            let mut next = match check(&route, (id, document), gains_of(id), &owners) {
+            let mut next = match check(&route, (id, document), gains_of(id), &owners, true) {
                 Ok(()) => {
                     owners.extend(gains_of(id).iter().map(|it| (it.claim.clone(), id.clone())));
                     continue;
@@ -189,11 +190,13 @@ pub(super) fn gains_of_new<'r>(
 }
 
 /// Checks a document against the constraints. `owners` has the values that are taken, by claim.
+/// The document is a new one, unless this `is_undo`, which no expiry refuses.
 pub(super) fn check(
     route: &Route,
     (id, document): (&DocumentId, &EncodedDocument),
     gains: &[Gain<'_>],
     owners: &BTreeMap<DocumentId, DocumentId>,
+    is_undo: bool,
 ) -> Result<()> {
     gains.iter().try_for_each(|gain| gain.index.check_lambdas(id, document))?;
     for gain in gains {
@@ -201,7 +204,8 @@ pub(super) fn check(
             return Err(violation(gain, owner.clone()));
         }
     }
-    route.rules.iter().try_for_each(|rule| rule.check(id, document))?;
+    let mut rules = route.rules.iter().filter(|rule| !is_undo || rule.is_lambda());
+    rules.try_for_each(|rule| rule.check(id, None, document))?;
     let obstacle = route.unique.iter().find_map(|index| index.obstacle(id, document));
     obstacle.map_or(Ok(()), |reason| Err(Error::InvalidDocument { reason }))
 }

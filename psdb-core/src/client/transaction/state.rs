@@ -10,7 +10,7 @@ use super::own_values::OwnValues;
 use crate::client::route::map_cache::Route;
 use crate::codec::EncodedDocument;
 use crate::env::Instant;
-use crate::protocol::{Commit, Reads, Seen, WriteOp, key_of};
+use crate::protocol::{Commit, Expected, Reads, Seen, WriteOp, key_of};
 use crate::sorted::SortedMap;
 use crate::types::{DatabaseId, DocumentId, Error, Limits, Result, ShardId};
 
@@ -67,7 +67,7 @@ impl Write {
     }
 
     /// The commit that has this effect; `None` if there is no effect.
-    pub(super) fn commit(&self, id: &DocumentId) -> Option<Commit> {
+    pub(super) fn commit(&self, id: &DocumentId, is_undo: bool) -> Option<Commit> {
         let body = |document: &EncodedDocument| document.without_metadata().into_bytes();
         let (id, if_version) = (|| id.clone(), None);
         let new = self.after.as_ref().map(|after| match self.origin {
@@ -78,7 +78,8 @@ impl Write {
         let is_deleted = self.before.is_some() && (new.is_none() || self.origin != Origin::Stored);
         let deletion = is_deleted.then(|| WriteOp::Delete { id: id(), if_version });
         let mutations: Vec<_> = deletion.into_iter().chain(new).collect();
-        (!mutations.is_empty()).then(|| Commit { conditions: Vec::new(), mutations })
+        let conditions = if is_undo { vec![Expected::Undone(id())] } else { Vec::new() };
+        (!mutations.is_empty()).then_some(Commit { conditions, mutations })
     }
 }
 
@@ -108,6 +109,8 @@ pub(super) struct State {
     claims: usize,
     /// Whether the claims of all writes are taken already.
     pub(super) has_all_claims: bool,
+    /// Whether its writes give documents fields that they had earlier.
+    pub(super) is_undo: bool,
     /// For the unique indexes in which it has looked up values, by database and identity.
     pub(super) own_values: SortedMap<(DatabaseId, u64), OwnValues>,
 }

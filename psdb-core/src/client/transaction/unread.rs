@@ -15,7 +15,7 @@ use crate::client::route::receipt::Inserted;
 use crate::client::write::insert::NewDocument;
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, WriteOp, key_of};
-use crate::shard::{UniqueKey, claim_body};
+use crate::shard::{Rule, UniqueKey, claim_body};
 use crate::types::{DocumentId, Limits, LogIndex, Term};
 
 impl Transaction {
@@ -29,8 +29,8 @@ impl Transaction {
         documents: &[(&DocumentId, &NewDocument)],
         used: &mut BTreeSet<u64>,
     ) -> Option<Vec<Inserted>> {
-        let needs_metadata =
-            !route.rules.is_empty() || route.unique.iter().any(UniqueKey::may_read_metadata);
+        let needs_metadata = route.rules.iter().any(Rule::is_lambda)
+            || route.unique.iter().any(UniqueKey::may_read_metadata);
         let mut commits = Vec::with_capacity(documents.len() * (1 + route.unique.len()));
         let (mut claims, mut inserted) = (Vec::new(), Vec::with_capacity(documents.len()));
         for &(id, new) in documents {
@@ -42,7 +42,7 @@ impl Transaction {
                 body
             };
             let gains: Vec<_> = gains_of_new(route, id, &document).collect();
-            check(route, (id, &document), &gains, &BTreeMap::new()).ok()?;
+            check(route, (id, &document), &gains, &BTreeMap::new(), false).ok()?;
 
             let shard = shard_of(route, id).ok()?;
             used.insert(key_of(id)).then_some(())?;

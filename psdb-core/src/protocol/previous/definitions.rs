@@ -9,12 +9,12 @@
 //! | unique index | its own | its paths, `··unique`, and perhaps `··if LAMBDA` |
 //! | search index | its own | its path, and `··text ANALYSIS LANGUAGE`, `··vector LENGTH` or `··signs LENGTH` |
 //! | rule | `·rule NAME` | `··rule LAMBDA` |
-//! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` and `··seconds` |
+//! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` and `··seconds` or `··auto` |
 //! | feed | `·feed` | `··feed ID MILLISECONDS BYTES SHARDS` |
 //! | migration | `·migration` | `··migration PHASE NUMBER TURN PEER ALL FEED`, `··to ADDRESS`, `··after TOKEN`, `··feed ` |
 //!
 //! A pending constraint also has the mark `··pending ATTEMPT`, and then `··ordinary` if its index
-//! existed before. A pending rule is called `·new rule NAME`.
+//! existed before. A pending rule is called `·new rule NAME`, a pending expiry `·new expiry`.
 //! The empty last mark of a migration keeps clients of 0.1.2 from listing it as an index.
 //!
 //! Invariant: a definition has one form. Any other reads as a definition that is written
@@ -38,6 +38,7 @@ const RULE: &str = "\0\0rule ";
 const EXPIRY: &str = "\0\0expiry";
 const AGE: &str = "\0\0age ";
 const SECONDS: &str = "\0\0seconds";
+const AUTO: &str = "\0\0auto";
 const FEED: &str = "\0\0feed ";
 const MIGRATION: &str = "\0\0migration ";
 const TARGET: &str = "\0\0to ";
@@ -48,6 +49,7 @@ const WAS_ORDINARY: &str = "\0\0ordinary";
 const RULE_NAME: &str = "\0rule ";
 const PENDING_RULE_NAME: &str = "\0new rule ";
 const EXPIRY_NAME: &str = "\0expiry";
+const PENDING_EXPIRY_NAME: &str = "\0new expiry";
 const FEED_NAME: &str = "\0feed";
 const MIGRATION_NAME: &str = "\0migration";
 
@@ -60,6 +62,7 @@ impl<'a> From<&'a IndexName> for DefinitionName<'a> {
     fn from(name: &'a IndexName) -> DefinitionName<'a> {
         match name.as_str() {
             EXPIRY_NAME => DefinitionName::Expiry,
+            PENDING_EXPIRY_NAME => DefinitionName::PendingExpiry,
             FEED_NAME => DefinitionName::Feed,
             MIGRATION_NAME => DefinitionName::Migration,
             name if let Some(rule) = name.strip_prefix(RULE_NAME) => DefinitionName::Rule(rule),
@@ -78,6 +81,7 @@ impl From<DefinitionName<'_>> for IndexName {
             DefinitionName::Rule(name) => format!("{RULE_NAME}{name}").into(),
             DefinitionName::PendingRule(name) => format!("{PENDING_RULE_NAME}{name}").into(),
             DefinitionName::Expiry => EXPIRY_NAME.into(),
+            DefinitionName::PendingExpiry => PENDING_EXPIRY_NAME.into(),
             DefinitionName::Feed => FEED_NAME.into(),
             DefinitionName::Migration => MIGRATION_NAME.into(),
         }
@@ -92,8 +96,6 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
         let number = |kind| mark(kind)?.parse().ok();
         let pending = number(PENDING)
             .map(|attempt| Pending { attempt, was_ordinary: mark(WAS_ORDINARY).is_some() });
-
-        let unit = mark(SECONDS).map_or(TimeUnit::Milliseconds, |_| TimeUnit::Seconds);
 
         let defined = match DefinitionName::from(&carried.name) {
             DefinitionName::Index(name)
@@ -112,9 +114,16 @@ impl<'a> From<&'a IndexDefinition> for Definition<'a> {
                 let pending = pending.map(|it| Pending { was_ordinary: false, ..it });
                 mark(RULE).map(|lambda| Definition::Rule { name, lambda, pending })
             }
-            DefinitionName::Expiry => mark(EXPIRY)
-                .and(fields.first())
-                .map(|path| Definition::Expiry { path, age_millis: number(AGE), unit }),
+            DefinitionName::Expiry | DefinitionName::PendingExpiry => {
+                let unit = match (mark(SECONDS), mark(AUTO)) {
+                    (Some(_), _) => TimeUnit::Seconds,
+                    (None, Some(_)) => TimeUnit::Auto,
+                    (None, None) => TimeUnit::Milliseconds,
+                };
+                let pending = pending.map(|it| Pending { was_ordinary: false, ..it });
+                let path = mark(EXPIRY).and(fields.first());
+                path.map(|path| Definition::Expiry { path, age_millis: number(AGE), unit, pending })
+            }
             DefinitionName::Feed => mark(FEED).and_then(feed_settings).map(Definition::Feed),
             DefinitionName::Migration => {
                 migration_mark([MIGRATION, TARGET, TOKEN].map(mark)).map(Definition::Migration)
@@ -184,10 +193,11 @@ impl From<Definition<'_>> for IndexDefinition {
                 carried.extend([field.into(), mark]);
             }
             Definition::Rule { lambda, .. } => carried.push(format!("{RULE}{lambda}")),
-            Definition::Expiry { path, age_millis, unit } => {
+            Definition::Expiry { path, age_millis, unit, .. } => {
                 carried.extend([path.into(), EXPIRY.into()]);
                 carried.extend(age_millis.map(|age| format!("{AGE}{age}")));
                 carried.extend((unit == TimeUnit::Seconds).then(|| SECONDS.into()));
+                carried.extend((unit == TimeUnit::Auto).then(|| AUTO.into()));
             }
             Definition::Feed(FeedSettings { id, age_millis, bytes, shards }) => {
                 carried.push(format!("{FEED}{id} {age_millis} {bytes} {shards}"));
@@ -229,6 +239,8 @@ mod tests {
         let (name, fields, lambda) = ("n", &["a".to_owned()][..], "lambda d: d['a']");
         let pending = |was_ordinary| Some(Pending { attempt: 7, was_ordinary });
         let search = |kind| Definition::Search { name, field: "a", kind };
+        let expiry =
+            |age_millis, unit, pending| Definition::Expiry { path: "a", age_millis, unit, pending };
         let english = Language::named("EN").expect("a language");
         let feed = FeedSettings { id: 1, age_millis: 2000, bytes: 3000, shards: 4 };
         let migration = MigrationMark {
@@ -283,12 +295,16 @@ mod tests {
                 carried("\0new rule n", &["\0\0rule lambda d: d['a']", "\0\0pending 7"]),
             ),
             (
-                Definition::Expiry { path: "a", age_millis: Some(5), unit: TimeUnit::default() },
+                expiry(Some(5), TimeUnit::Milliseconds, None),
                 carried("\0expiry", &["a", "\0\0expiry", "\0\0age 5"]),
             ),
             (
-                Definition::Expiry { path: "a", age_millis: None, unit: TimeUnit::Seconds },
+                expiry(None, TimeUnit::Seconds, None),
                 carried("\0expiry", &["a", "\0\0expiry", "\0\0seconds"]),
+            ),
+            (
+                expiry(None, TimeUnit::Auto, pending(false)),
+                carried("\0new expiry", &["a", "\0\0expiry", "\0\0auto", "\0\0pending 7"]),
             ),
             (Definition::Feed(feed), carried("\0feed", &["\0\0feed 1 2000 3000 4"])),
             (Definition::Migration(migration), carried("\0migration", &marks)),
@@ -322,6 +338,9 @@ mod tests {
             ("\0rule ", &["\0\0rule lambda d: d['a']"]),
             ("\0new rule a", &["\0\0rule lambda d: d['a']"]),
             ("\0expiry", &["a", "\0\0expiry", "\0\0age -1"]),
+            ("\0expiry", &["a", "\0\0expiry", "\0\0seconds", "\0\0auto"]),
+            ("\0expiry", &["a", "\0\0expiry", "\0\0pending 7"]),
+            ("\0new expiry", &["a", "\0\0expiry"]),
             ("\0expiry", &["_created_at", "\0\0expiry"]),
             ("\0expiry", &["_version", "\0\0expiry", "\0\0age 1"]),
             ("\0expiry", &["_created_at.a", "\0\0expiry"]),

@@ -29,7 +29,13 @@ fn insert(documents: &[(&str, u64)]) -> Command {
 }
 
 fn expiry() -> IndexDefinition {
-    Definition::Expiry { path: "at", age_millis: Some(10), unit: TimeUnit::default() }.into()
+    Definition::Expiry {
+        path: "at",
+        age_millis: Some(10),
+        unit: TimeUnit::Milliseconds,
+        pending: None,
+    }
+    .into()
 }
 
 fn expire(documents: Expiring) -> Command {
@@ -110,6 +116,31 @@ fn a_step_of_expiry_counts_the_index_entries_of_its_own_documents() {
     assert_eq!([step(&shard, 15), step(&shard, 10_000)], [1, 50]);
     apply(&mut shard, 3, expire(Expiring::First(1)));
     assert_eq!(step(&shard, 15), 5, "each of the others copies three pages");
+}
+
+/// Entries of 0.1.3 have level 5.
+#[test]
+fn an_old_log_keeps_its_unclear_times() {
+    for (level, is_stored) in [(5, true), (NEWEST_LEVEL, false)] {
+        let mut shard = TestShard::default().at_level(level);
+        apply(&mut shard, 1, Command::Open { database: DATABASE, indexes: vec![expiry()] });
+        apply(&mut shard, 2, insert(&[("a", NOON / 1_000)]));
+        let found = shard.database(DATABASE).unwrap().get(&"a".into()).unwrap();
+        assert_eq!(found.is_some(), is_stored, "level {level}");
+    }
+}
+
+#[test]
+fn a_pending_expiry_refuses_writes_and_deletes_nothing() {
+    let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
+    let indexes = vec![expiry().to_pending(7, false)];
+    apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
+    let mut shard = shard.reopen();
+    let Response::Written(results) = apply(&mut shard, 2, insert(&[("a", NOON), ("b", 1)])) else {
+        panic!()
+    };
+    assert!(matches!(results[..], [Ok(_), Err(Error::RuleViolated { .. })]), "{results:?}");
+    assert_eq!(apply(&mut shard, 3, expire(Expiring::First(9))), Response::Changed { removed: 0 });
 }
 
 #[test]

@@ -1,17 +1,20 @@
-//! Reads the time in a field, by which a document expires.
+//! Reads the time in a field, by which a document expires, and finds the values that are unclear.
 //!
-//! | the field has | its time |
+//! | the field has | it is clear with the unit |
 //! |---|---|
-//! | a text that `datetime.fromisoformat` reads | that time; in UTC if it has no offset |
-//! | a number from 10^11 on | these milliseconds since 1970 |
-//! | with the unit of seconds, a number from 10^8 on | these seconds since 1970 |
-//! | anything else, or nothing | none |
+//! | nothing, null or 0, which mean "never" | any |
+//! | a text with an offset that `datetime.fromisoformat` reads | any |
+//! | a number that is in the years 1973 to 11476 as seconds | `seconds` |
+//! | a number that is in those years as milliseconds | `milliseconds` |
+//! | a number that is in those years in only one of these ways | `auto` |
 //!
-//! A smaller number is a time before March 1973. It is more likely a count of seconds, or a 0 for
-//! "never", and its document would be deleted at once. Parts of a millisecond are rounded up.
+//! Writes of unclear values are refused, but older documents may have them. With `auto` these never
+//! expire. The other units read a text without an offset as UTC, and have no last year. Parts of a
+//! millisecond are rounded up.
 //!
 //! Every replica computes these times for its index, so they are a part of the on-disk format.
 
+use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -19,32 +22,68 @@ use super::index_lambda::holding;
 use crate::codec::ObjectRef;
 use crate::codec::document::ValueRef;
 use crate::codec::entry::Compute;
+use crate::types::date_time::DateTime;
 use crate::types::{Error, FieldPath, Timestamp, Value};
+
+/// The numbers that can be times. They include the last second of 9999, which many programs write
+/// for "never". As milliseconds it would be in 1978.
+const SECONDS: Range<f64> = 1e8..3e11;
+const MILLISECONDS: Range<f64> = 1e11..3e14;
 
 /// What the numbers in the field of an expiry count, since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TimeUnit {
     /// Milliseconds, as in JavaScript and Java.
-    #[default]
     Milliseconds,
     /// Seconds, as Python's `time.time()` and JSON Web Tokens have them.
     Seconds,
+    /// Either, told apart by size: seconds from 10^8 to 10^11, milliseconds from 3 × 10^11 on.
+    #[default]
+    Auto,
+}
+
+/// Why an expiry cannot rely on a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Unclear {
+    /// A date or a time without an offset.
+    NoZone,
+    /// A number that is a time only in the other unit, which is this one.
+    OtherUnit(TimeUnit),
+    /// A number that is a time in both units.
+    BothUnits,
+    /// A number that is a time in neither unit.
+    NoUnit,
+    /// An array, at the end of the path or on its way.
+    Array,
+    /// Anything else.
+    NoTime,
 }
 
 impl TimeUnit {
-    /// Its name in commands and in JSON: `milliseconds` or `seconds`.
+    /// Its name in commands and in JSON: `milliseconds`, `seconds` or `auto`.
     pub fn as_str(self) -> &'static str {
         match self {
             TimeUnit::Milliseconds => "milliseconds",
             TimeUnit::Seconds => "seconds",
+            TimeUnit::Auto => "auto",
         }
     }
 
-    fn millis(self) -> u32 {
-        match self {
-            TimeUnit::Milliseconds => 1,
-            TimeUnit::Seconds => 1_000,
+    /// The unit that a number clearly has for an expiry with this one.
+    fn of(self, number: f64) -> Result<TimeUnit, Unclear> {
+        let only = match (SECONDS.contains(&number), MILLISECONDS.contains(&number)) {
+            (false, false) => return Err(Unclear::NoUnit),
+            (true, true) if self == TimeUnit::Auto => return Err(Unclear::BothUnits),
+            (true, true) => self,
+            (true, false) => TimeUnit::Seconds,
+            (false, true) => TimeUnit::Milliseconds,
+        };
+        if self == only || self == TimeUnit::Auto {
+            Ok(only)
+        } else {
+            Err(Unclear::OtherUnit(only))
         }
     }
 }
@@ -56,9 +95,10 @@ impl FromStr for TimeUnit {
         match text.to_ascii_lowercase().as_str() {
             "milliseconds" | "ms" => Ok(TimeUnit::Milliseconds),
             "seconds" | "s" => Ok(TimeUnit::Seconds),
+            "auto" => Ok(TimeUnit::Auto),
             _ => Err(Error::InvalidRequest {
                 reason: format!(
-                    "'{text:.60}' is no unit of an expiry; write seconds or milliseconds"
+                    "'{text:.60}' is no unit of an expiry; write auto, seconds or milliseconds"
                 ),
             }),
         }
@@ -81,17 +121,114 @@ pub fn value_at<'d>(path: &FieldPath, document: ObjectRef<'d>) -> Option<ValueRe
 }
 
 /// The time that a value means, if any.
-#[doc(hidden)]
-pub fn time_in(value: ValueRef<'_>, unit: TimeUnit) -> Option<Timestamp> {
+fn time_in(value: ValueRef<'_>, unit: TimeUnit) -> Option<Timestamp> {
+    let millis_each = |number: f64| {
+        let unit = if unit == TimeUnit::Auto { unit.of(number).ok()? } else { unit };
+        Some(if unit == TimeUnit::Seconds { 1_000_u32 } else { 1 })
+    };
     match value {
-        ValueRef::Str(text) => Timestamp::from_iso(text),
+        ValueRef::Str(text) => {
+            Timestamp::from_iso(text).filter(|_| unit != TimeUnit::Auto || has_zone(text))
+        }
         ValueRef::Int(number) => {
-            Timestamp::from_large(u64::try_from(number).ok()?.saturating_mul(unit.millis().into()))
+            let each = millis_each(number as f64)?;
+            Timestamp::from_large(u64::try_from(number).ok()?.saturating_mul(each.into()))
         }
         ValueRef::Float(number) => {
-            Timestamp::from_large((number * f64::from(unit.millis())).ceil() as u64)
+            Timestamp::from_large((number * f64::from(millis_each(number)?)).ceil() as u64)
         }
         _ => None,
+    }
+}
+
+/// Whether a text that is a time has an offset. Most end with `Z`, and are not parsed again.
+fn has_zone(time: &str) -> bool {
+    time.ends_with('Z') || DateTime::parse(time).is_some_and(|time| time.offset.is_some())
+}
+
+/// Why the value at `path` is unclear, unless it is clear or the document had it `before`.
+#[doc(hidden)]
+pub fn unclear_at(
+    path: &FieldPath,
+    unit: TimeUnit,
+    document: ObjectRef<'_>,
+    before: Option<ObjectRef<'_>>,
+) -> Option<Unclear> {
+    let value = value_or_array_at(path, document)?;
+    let unclear = unclear(value, unit)?;
+
+    // A program that reads a document and stores it again may write the same value in another form.
+    let is_same = |old: ValueRef<'_>| match (old, value) {
+        (ValueRef::Str(old), ValueRef::Str(new)) if unclear == Unclear::NoZone => {
+            DateTime::parse(old).is_some_and(|it| it.offset.is_none())
+                && Timestamp::from_iso(old) == Timestamp::from_iso(new)
+        }
+        (ValueRef::Int(whole), ValueRef::Float(float))
+        | (ValueRef::Float(float), ValueRef::Int(whole)) => {
+            (whole as f64).total_cmp(&float).is_eq()
+        }
+        _ => old == value,
+    };
+    let old = before.and_then(|before| value_or_array_at(path, before));
+    (!old.is_some_and(is_same)).then_some(unclear)
+}
+
+/// The value at `path`, or the array with elements that the path leads into.
+fn value_or_array_at<'d>(path: &FieldPath, document: ObjectRef<'d>) -> Option<ValueRef<'d>> {
+    path.names().try_fold(ValueRef::Object(document), |value, name| match value {
+        ValueRef::Object(object) => object.get(name),
+        ValueRef::Array(elements) => elements.iter().next().map(|_| value),
+        _ => None,
+    })
+}
+
+fn unclear(value: ValueRef<'_>, unit: TimeUnit) -> Option<Unclear> {
+    match value {
+        ValueRef::Null | ValueRef::Int(0) | ValueRef::Float(0.0) => None,
+        ValueRef::Int(number) => unit.of(number as f64).err(),
+        ValueRef::Float(number) => unit.of(number).err(),
+        ValueRef::Str(text) => {
+            match DateTime::parse(text).filter(|time| time.out_of_range().is_none()) {
+                Some(time) => time.offset.is_none().then_some(Unclear::NoZone),
+                None => Some(Unclear::NoTime),
+            }
+        }
+        ValueRef::Array(_) => Some(Unclear::Array),
+        ValueRef::Bool(_) | ValueRef::Object(_) => Some(Unclear::NoTime),
+    }
+}
+
+impl Unclear {
+    /// Says what is wrong with the field at `path`, and what to do. It shows no value.
+    pub fn describe(self, path: &FieldPath) -> String {
+        let what = match self {
+            Unclear::NoZone => {
+                "a date or a time without a zone; write it with its offset, as in \
+                 2030-01-01T12:00Z; in Python, use datetime.now(UTC) or add .astimezone()"
+            }
+            Unclear::OtherUnit(TimeUnit::Seconds) => {
+                "a number of the size of seconds since 1970, but the expiry counts milliseconds; \
+                 write milliseconds, or set the expiry with the unit 'auto'"
+            }
+            Unclear::OtherUnit(_) => {
+                "a number of the size of milliseconds since 1970, but the expiry counts seconds; \
+                 write seconds, or set the expiry with the unit 'auto'"
+            }
+            Unclear::BothUnits => {
+                "a number that can be seconds or milliseconds since 1970; write null for never, or \
+                 set the expiry with the unit 'seconds' or 'milliseconds'"
+            }
+            Unclear::NoUnit => {
+                "a number that is too small or too large for a time; write seconds or milliseconds \
+                 since 1970, or null for never"
+            }
+            Unclear::Array => "an array in its path; write one time, outside of arrays",
+            Unclear::NoTime => {
+                "a value that is no time; write a text such as 2030-01-01T12:00Z, a number since \
+                 1970, or null for never"
+            }
+        };
+        format!("'{path}' has {what}")
     }
 }
 
@@ -105,9 +242,72 @@ pub fn compile(path: FieldPath, unit: TimeUnit) -> Compute {
 mod tests {
     //! Proves which values are times. The expected ones are those of Python's `timestamp()`.
 
-    use super::{TimeUnit, time_at};
+    use super::{TimeUnit, Unclear, time_at, unclear_at};
     use crate::codec::EncodedDocument;
     use crate::types::{FieldPath, Limits};
+
+    fn document(json: &str) -> EncodedDocument {
+        let text = format!(r#"{{"a": {json}}}"#);
+        EncodedDocument::from_json(text.as_bytes(), &Limits::DEFAULT).expect("valid")
+    }
+
+    #[test]
+    fn a_value_is_a_clear_time_or_never_or_unclear() {
+        use TimeUnit::{Auto, Milliseconds, Seconds};
+
+        let (path, noon) = (FieldPath::new("a"), 1_709_208_000_000);
+        for (json, unit, expected) in [
+            (r#""2024-02-29T12:00Z""#, Auto, Ok(Some(noon))),
+            (r#""2024-02-29T04:00-08:00""#, Auto, Ok(Some(noon))),
+            ("1709208000", Auto, Ok(Some(noon))),
+            ("1709208000.25", Auto, Ok(Some(noon + 250))),
+            ("1709208000000", Auto, Ok(Some(noon))),
+            ("99999999999", Auto, Ok(Some(99_999_999_999_000))),
+            ("253402300799", Seconds, Ok(Some(253_402_300_799_000))),
+            ("253402300799", Milliseconds, Ok(Some(253_402_300_799))),
+            ("null", Auto, Ok(None)),
+            ("0", Seconds, Ok(None)),
+            ("0.0", Auto, Ok(None)),
+            ("253402300799", Auto, Err(Unclear::BothUnits)),
+            ("1709208000", Milliseconds, Err(Unclear::OtherUnit(Seconds))),
+            ("1709208000000", Seconds, Err(Unclear::OtherUnit(Milliseconds))),
+            ("1709208000000000", Auto, Err(Unclear::NoUnit)),
+            ("3600", Auto, Err(Unclear::NoUnit)),
+            ("-1", Auto, Err(Unclear::NoUnit)),
+            (r#""2024-02-29T12:00""#, Auto, Err(Unclear::NoZone)),
+            (r#""2024-02-29""#, Auto, Err(Unclear::NoZone)),
+            (r#""2024-02-29""#, Seconds, Err(Unclear::NoZone)),
+            (r#""2023-02-29T12:00Z""#, Auto, Err(Unclear::NoTime)),
+            (r#""1709208000""#, Auto, Err(Unclear::NoTime)),
+            ("false", Auto, Err(Unclear::NoTime)),
+            ("[1709208000]", Auto, Err(Unclear::Array)),
+        ] {
+            let document = document(json);
+            let time = time_at(&path, unit, document.root()).map(|time| time.0);
+            let found = unclear_at(&path, unit, document.root(), None).map_or(Ok(time), Err);
+            assert_eq!(found, expected, "{json} in {unit:?}");
+            assert!(found.is_ok() || unit != Auto || time.is_none(), "{json} would expire");
+        }
+    }
+
+    #[test]
+    fn an_unclear_value_may_stay() {
+        for (path, before, after, expected) in [
+            ("a", r#""soon""#, r#""soon""#, None),
+            ("a", r#""soon""#, r#""later""#, Some(Unclear::NoTime)),
+            ("a", "60", "60.0", None),
+            ("a", "60", "61", Some(Unclear::NoUnit)),
+            ("a", r#""2024-02-29 12:00""#, r#""2024-02-29T12:00:00.000000""#, None),
+            ("a", r#""2024-02-29 12:00""#, r#""2024-02-29 13:00""#, Some(Unclear::NoZone)),
+            ("a", r#""2024-02-29 12:00Z""#, r#""2024-02-29 12:00""#, Some(Unclear::NoZone)),
+            ("a.b", "null", r#"[{"b": 1709208000}]"#, Some(Unclear::Array)),
+            ("a.b", "null", "[]", None),
+        ] {
+            let (path, old, new) = (FieldPath::new(path), document(before), document(after));
+            let found = unclear_at(&path, TimeUnit::Auto, new.root(), Some(old.root()));
+            assert_eq!(found, expected, "{before} to {after}");
+        }
+    }
 
     #[test]
     fn texts_and_large_numbers_are_times() {
