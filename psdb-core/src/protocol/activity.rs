@@ -38,7 +38,7 @@ impl WorkerActivity {
 pub struct SlowQuery {
     /// When it ended.
     pub time: Timestamp,
-    /// What it has read. Its lambdas have users' values, so they need the permission to read this.
+    /// What it has read. Its lambdas may have constants, so they need the permission to read this.
     pub database: DatabaseId,
     /// Where it ran.
     pub shard: ShardId,
@@ -46,6 +46,6 @@ pub struct SlowQuery {
     pub took: Duration,
     /// Its filter, its sort key and what it selects. A missing one is empty.
     pub lambdas: [String; 3],
-    /// Its plan.
+    /// Its plan, without conditions and bounds.
     pub plan: String,
 }

@@ -3,6 +3,9 @@
 //! The time is that of one answer on one shard: a query that returns many pages, each of them
 //! quickly, is not slow. The plan is made again for the log, from the state that the query has
 //! read.
+//!
+//! Invariant: no value of a parameter is logged or remembered. So the lambdas are those that were
+//! sent, and the plan has no conditions and no bounds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,9 +14,9 @@ use super::Core;
 use crate::env::lock::{Mutex, rank};
 use crate::env::request;
 use crate::protocol::{Among, Query, ShardRequest, SlowQuery};
-use crate::query::{BoundPrograms, PlanTree, Program, Purpose};
+use crate::query::{BoundPrograms, PlanTree, Purpose};
 use crate::shard::DatabaseView;
-use crate::types::{Result, ShardId};
+use crate::types::{Result, ShardId, Value};
 
 /// A query that takes longer is slow, unless the worker was told otherwise.
 const DEFAULT_LIMIT: Duration = Duration::from_secs(1);
@@ -102,19 +105,45 @@ impl Described {
         Described { handle, query, programs: programs.clone(), selecting: Purpose::Result }
     }
 
-    /// The texts of the lambdas with their values, and the plan.
-    fn explain(&self, view: &DatabaseView) -> Result<([String; 3], PlanTree)> {
+    /// The plan, without the values of parameters.
+    fn explain(&self, view: &DatabaseView) -> Result<PlanTree> {
         let [filter, key, select] = self.query.lambdas();
         let mut lambdas = self.programs.compile_all([filter, key, None])?;
         lambdas[2] = select.map(|text| self.programs.compile(self.selecting, text)).transpose()?;
         let plan = crate::query::explain(view, &self.query.asked(&lambdas))?;
+        Ok(self.without_values(&plan))
+    }
 
-        let shown = |(program, text): (&Option<Program>, Option<&str>)| match program {
-            Some(program) if program.parameters().next().is_some() => program.text().to_owned(),
-            _ => text.unwrap_or_default().to_owned(),
+    /// Writes each step anew, from its kind and its indexes. Its own text may have any value.
+    fn without_values(&self, plan: &PlanTree) -> PlanTree {
+        let text = match (plan.step.as_str(), plan.get("index").or(plan.get("indexes"))) {
+            ("scan", _) => match self.advice_of(plan) {
+                Some(advice) => format!("scan of all documents; {advice}"),
+                None => "scan of all documents".to_owned(),
+            },
+            (step, Some(Value::String(index))) => format!("{step} {index}"),
+            (step, Some(indexes)) => format!("{step} {}", indexes.to_json()),
+            (step, None) => step.to_owned(),
         };
-        let [a, b, c] = &lambdas;
-        Ok(([(a, filter), (b, key), (c, select)].map(shown), plan))
+        let estimates = plan.facts.iter().filter(|(name, _)| name == "estimated_documents");
+        PlanTree {
+            step: plan.step.clone(),
+            text,
+            facts: estimates.cloned().collect(),
+            inputs: plan.inputs.iter().map(|input| self.without_values(input)).collect(),
+        }
+    }
+
+    /// The index that would help a scan, unless a part of its field comes from a parameter.
+    fn advice_of<'p>(&self, scan: &'p PlanTree) -> Option<&'p str> {
+        let (Value::String(advice), Value::String(field)) =
+            (scan.get("advice")?, scan.get("advised_field")?)
+        else {
+            return None;
+        };
+        let texts = self.query.lambdas();
+        let is_written = |word: &str| texts.iter().flatten().any(|text| text.contains(word));
+        field.split(|c: char| !c.is_alphanumeric()).all(is_written).then_some(advice)
     }
 }
 
@@ -128,14 +157,13 @@ impl Core {
         took: Duration,
     ) {
         let (handle, database) = (described.handle, view.id());
+        let texts = described.query.lambdas();
+        let [filter, sort, select] = texts.map(|text| text.unwrap_or_default().to_owned());
         let explain = move || match described.explain(&view) {
-            Ok((texts, plan)) => (texts, plan.to_string()),
-            Err(error) => {
-                let texts = described.query.lambdas();
-                (texts.map(|text| text.unwrap_or_default().to_owned()), error.to_string())
-            }
+            Ok(plan) => plan.to_string(),
+            Err(error) => format!("none: {}", error.code().as_str()),
         };
-        let ([filter, sort, select], plan) = self.env.blocking(explain).await;
+        let plan = self.env.blocking(explain).await;
         tracing::warn!(
             request = request::shown(handle),
             %shard,
