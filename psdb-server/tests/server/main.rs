@@ -45,6 +45,7 @@
 //! - `unopened` proves that no data is lost when a page file cannot be opened or a log is missing.
 //! - `upgrade` proves that a cluster of each release is upgraded, and that releases do not mix.
 //! - `ways_back` proves the recoveries, with the commands of the manual.
+//! - `replaced_databases` proves that the requests of users follow a database to its new id.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
 //! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
 //! - `document_limits` proves that connections carry every document that can be stored.
@@ -87,6 +88,7 @@ mod program;
 mod python;
 mod querying;
 mod releases;
+mod replaced_databases;
 mod revoking;
 mod rights;
 mod rolling_membership;

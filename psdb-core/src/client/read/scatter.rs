@@ -55,7 +55,11 @@ impl Database {
         handle: Option<&QueryHandle>,
         call: impl Fn(&DatabaseInfo) -> C + Sync,
     ) -> Result<Vec<ShardAnswer<C::Response>>> {
-        let answers = self.ask_shards(max_age, handle, &|info| call(info).into()).await?;
+        let request = |info: &DatabaseInfo| {
+            handle.inspect(|handle| handle.direct_to(info.id));
+            call(info).into()
+        };
+        let answers = self.ask_shards(max_age, handle, &request).await?;
         let mut typed = Vec::with_capacity(answers.len());
         for answer in answers {
             typed.push(answer.to::<C>()?);

@@ -823,6 +823,16 @@ impl RouterCore {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
+            // Most refusals are true ones, so the route stays, also if the masters do not answer.
+            if let Error::PermissionDenied { .. } = error {
+                let deadline = deadline.min(self.deadline(REFRESH_TIMEOUT));
+                return match self.fetch_route(name, deadline).await {
+                    Ok(route) if route.info.id != id => Ok(()),
+                    Err(deleted @ Error::DatabaseNotFound { .. }) => Err(deleted),
+                    _ => Err(error),
+                };
+            }
+
             self.cache.forget(name, Some(id));
             match self.route(name, deadline).await?.info.id == id {
                 false => Ok(()),
@@ -835,10 +845,13 @@ impl RouterCore {
     }
 }
 
-/// Whether a shard has refused a request because it does not serve the database `id` any more. The
-/// request was not applied then.
+/// Whether a shard may have refused a request because it does not serve the database `id` any more.
+/// The request was not applied then. A node that does not know the name of a deleted database
+/// refuses the users who have a permission only for that name.
 pub(crate) fn outdates(error: &Error, id: DatabaseId) -> bool {
-    matches!(error, Error::DatabaseGone { database } if *database == id) || error.is_resharded()
+    matches!(error, Error::DatabaseGone { database } if *database == id)
+        || error.is_resharded()
+        || matches!(error, Error::PermissionDenied { .. })
 }
 
 /// The attempts of a write before this client sends it: the caller may have sent it before.

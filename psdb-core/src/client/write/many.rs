@@ -226,6 +226,7 @@ fn change_many(
             if router.check_key(&route, call).await? {
                 return Err(begun_by_old_client());
             }
+            handle.direct_to(route.info.id);
             let step = ManyStep {
                 handle: handle.number(),
                 filter: filter.clone(),
