@@ -44,6 +44,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::foreign_files::foreign_name;
 use super::{DataKeys, StorageError, Store, Wal, encrypted_frame, small_file};
 use crate::codec::frame;
 use crate::env::disk::is_full;
@@ -54,17 +55,17 @@ use crate::storage::LOG_TARGET;
 use crate::storage::headroom::is_scarce;
 use crate::types::{Address, Error, Result};
 
-const LOCK: &str = "lock";
-const IDENTITY: &str = "identity";
-const LOG: &str = "wal";
-const PAGE_FILES: &str = "groups";
+pub(super) const LOCK: &str = "lock";
+pub(super) const IDENTITY: &str = "identity";
+pub(super) const LOG: &str = "wal";
+pub(super) const PAGE_FILES: &str = "groups";
 const DISCARDED: &str = "discarded";
-const START_RESERVE: &str = "kept";
+pub(super) const START_RESERVE: &str = "kept";
 /// The size of the reserved space: enough for a start, some deletions, and a checkpoint of each
 /// group.
 const START_RESERVE_BYTES: u64 = 1 << 20;
 /// The first size of a reserve that grows with the data, and the size of its steps.
-const RESERVE_STEP_BYTES: u64 = 64 << 10;
+pub(super) const RESERVE_STEP_BYTES: u64 = 64 << 10;
 /// What such a reserve has at least for each page file. The checkpoints after a deletion ask for
 /// the room of whole pages, however small the file is.
 const RESERVE_BYTES_PER_FILE: u64 = 96 << 10;
@@ -388,6 +389,14 @@ pub async fn hold_directory(env: &Env, path: &Path) -> Result<Env> {
 
 /// Locks the directory, checks that `node` may use it, and counts this start if that is needed.
 fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opened> {
+    if let Some(name) = foreign_name(&**env.disk(), path) {
+        let reason = format!(
+            "it has '{name}', which PSDB has not written and would overwrite; move that away, or \
+             choose another directory"
+        );
+        return Err(unusable(path, reason));
+    }
+
     // Locking writes a file.
     keyring_of(env, path)?;
     let lock = env.disk().lock(&path.join(LOCK)).map_err(|error| match error.kind() {

@@ -33,6 +33,7 @@ mod data_keys;
 mod directory;
 #[doc(hidden)]
 pub mod encrypted_frame;
+mod foreign_files;
 mod freelist;
 mod headroom;
 mod leftovers;

@@ -84,6 +84,7 @@ use reader::SegmentReader;
 pub use record::Record;
 pub use salvage::SalvagedLog;
 pub use scrub::{DamagedSegment, LogPosition};
+pub(super) use segment::is_segment;
 use streams::Streams;
 use writer::Writer;
 

@@ -118,6 +118,11 @@ pub(super) fn number_of(name: &str) -> Option<u64> {
     (number != u64::MAX && file_name(number) == name).then_some(number)
 }
 
+/// Whether `name` is that of a segment.
+pub(in crate::storage) fn is_segment(name: &str) -> bool {
+    number_of(name).is_some()
+}
+
 /// Whether `name` is that of an unfinished segment.
 pub(super) fn is_unfinished(name: &str) -> bool {
     name.strip_suffix(".tmp").and_then(number_of).is_some()
