@@ -20,7 +20,6 @@ impl Runner {
         request = indexes.iter().fold(request, CreateDatabase::index_on);
         request = shards.into_iter().fold(request, CreateDatabase::shards);
         if deny_full_scan { request.deny_full_scan() } else { request }.await?;
-        self.warn_of_lambdas(&indexes.concat());
         self.database_answer("create", name, &format!("Database '{name}' created"))
     }
 

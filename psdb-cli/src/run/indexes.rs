@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use psdb::client::{CreateIndex, IndexDefinition, IndexInfo, SearchKind, UniqueIndex};
+use psdb::client::{CreateIndex, IndexInfo, SearchKind, UniqueIndex};
 use psdb::protocol::IndexState;
 use psdb::{Error, FieldPath};
 use tokio::time::Instant;
@@ -58,20 +58,12 @@ impl Runner {
 
     /// Says what is doubtful about the fields of a new index.
     async fn note_index_fields(&mut self, fields: &[String]) {
-        self.warn_of_lambdas(fields);
         if let Some(documents) = self.committed_documents()
             && let Some(note) = documents.database().index_note(fields).await
         {
             self.output.note(&format!("warning: {}", crate::output::controls::one_line(&note)));
         }
         self.note_misspelt_field(fields).await;
-    }
-
-    /// Warns of each field of a new index that looks like a lambda, but is taken as a name.
-    pub(super) fn warn_of_lambdas(&mut self, fields: &[String]) {
-        for warning in fields.iter().filter_map(|field| IndexDefinition::warning_for(field)) {
-            self.output.note(&format!("warning: {warning}"));
-        }
     }
 
     pub(super) async fn create_unique(

@@ -213,19 +213,31 @@ index list
     assert!(ran.out.contains("lambda d: max(d['n'], 0)"), "{}", ran.out);
 }
 
-/// A lambda that ignores its document is the name of a field. Only quotes say that this is meant.
+/// A field that is meant as an expression is refused. Only quotes say that it is a name.
 #[test]
-fn an_index_on_a_constant_lambda_gets_a_warning() {
-    for (command, warnings) in [
-        ("index create 'lambda d: 1'", 1),
-        ("index create 'lambda d: 1' unique", 1),
-        (r#"create b ["n", "lambda d: 1"]"#, 1),
+fn an_index_on_an_expression_is_refused() {
+    for (command, code) in [
+        ("index create 'lambda d: 1'", 2),
+        (r#"create b ["n", "lambda d: 1"]"#, 2),
+        (r#"create b ["d['n']"]"#, 2),
+        (r#"index create 'd["n"]'"#, 2),
+        (r#"index create 'd["n"]' text"#, 2),
+        (r#"index create 'd["n"]' unique"#, 2),
+        (r#"index create 'm,doc.get("n")' unique"#, 2),
+        (r#"index create 'lambda doc: d["n"]' unique"#, 2),
+        ("index create d.n unique", 2),
+        ("index create lower(n) unique", 2),
+        ("index create tags[0] unique", 2),
+        (r#"expiry set 'd["at"]'"#, 2),
+        ("expiry set d.at", 2),
+        ("index create d.n", 0),
+        (r#"index create '"d".n' unique"#, 0),
+        ("index create 'Price (USD)' unique", 0),
         (r#"index create '"lambda d: 1"'"#, 0),
-        ("index create 'lambda d: d.n + 1'", 0),
+        (r#"index create 'lambda d: d["n"]' unique"#, 0),
     ] {
         let ran = run(&["-o", "simple"], format!("create a\nuse a\n{command}\n"));
-        let found = ran.err.matches("warning: ").count();
-        assert_eq!((ran.code, found), (0, warnings), "{command}: {}", ran.err);
+        assert_eq!(ran.code, code, "{command}: {}", ran.err);
     }
 }
 

@@ -77,12 +77,6 @@ impl IndexDefinition {
         IndexDefinition { name: name.into(), fields: definitions }.checked()
     }
 
-    /// Returns the warning for a field that looks like a lambda, but is taken as a name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn warning_for(field: &str) -> Option<String> {
-        index_lambda::name_warning(field)
-    }
-
     /// Checks the name and the fields, and returns the definition. It may have come over the
     /// network.
     ///

@@ -141,12 +141,11 @@ async fn wrong_lambdas_are_refused_and_similar_names_stay_names() {
     for (lambda, reason) in [
         ("lambda doc: now.year - 1", "'now' cannot be used here"),
         ("lambda d: nosuch", "unknown name"),
+        ("lambda d: 1", "does not use its document"),
     ] {
         let refused = notes.create_index(lambda).await.expect_err(lambda).to_string();
         assert!(refused.contains(reason), "{refused}");
     }
-    let constant = notes.create_index("lambda d: 1").await.expect("it is the name of a field");
-    assert_eq!(constant.fields, ["lambda d: 1"]);
     notes.create_index("\"lambda d: 2\"").await.expect("it is the name of a field");
     notes.create_index("lambda max: nm").await.expect("it is the name of a field");
     let plan = notes.explain("lambda d: d['lambda max: nm'] == 1").await.expect("explains");

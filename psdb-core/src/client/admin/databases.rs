@@ -111,7 +111,7 @@ impl CreateDatabase {
         validate_database_name(&self.name)?;
         IndexDefinition::check_count(self.indexes.len())?;
         let define = |(fields, is_unique): &(Vec<String>, bool)| {
-            fields.iter().try_for_each(|field| crate::query::index_lambda::check_name(field))?;
+            super::indexes::check_fields(fields, *is_unique)?;
             if *is_unique {
                 Ok(IndexDefinition::for_constraint(None, fields)?.to_unique(None))
             } else {

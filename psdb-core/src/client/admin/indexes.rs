@@ -170,7 +170,7 @@ impl CreateIndex {
 
     async fn run(self) -> Result<IndexInfo> {
         if !self.is_exported {
-            self.fields.iter().try_for_each(|field| index_lambda::check_name(field))?;
+            check_fields(&self.fields, self.is_unique)?;
         }
         let index = match (self.search.transpose()?, self.is_unique) {
             (None, false) => IndexDefinition::new(self.name.as_deref(), self.fields)?,
@@ -269,6 +269,13 @@ impl BuildWait {
         self.pause = (self.pause + self.pause / 8).min(LONGEST_PAUSE);
         Ok(())
     }
+}
+
+/// Refuses fields that are meant as expressions, but would be taken as names.
+pub(super) fn check_fields(fields: &[String], is_unique: bool) -> Result<()> {
+    let check =
+        if is_unique { index_lambda::check_constraint_name } else { index_lambda::check_name };
+    fields.iter().try_for_each(|field| check(field))
 }
 
 /// The error when the state of a new index cannot be read. The index is built nevertheless.

@@ -33,9 +33,10 @@ use super::{EvalError, Meter, Program};
 use crate::codec::entry::Compute;
 use crate::codec::key::CUT_BYTES;
 use crate::codec::{EncodedDocument, ObjectRef};
-use crate::query::LOG_TARGET;
-use crate::types::{FieldPath, Result, Value};
+use crate::types::{Error, FieldPath, Result, Value};
 
+/// The most characters of a field in an error.
+const SHOWN_CHARACTERS: usize = 256;
 /// The most steps for one document, about 0.1 ms. All writes of the shard wait meanwhile.
 pub(super) const STEPS: u64 = 10_000;
 // The meter counts in slices, so their size decides which stored values are unknown.
@@ -57,28 +58,53 @@ pub fn path(text: &str) -> Result<FieldPath> {
     Ok(field.map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
 }
 
-/// Checks the name of a field that is meant as a lambda. One that no index may have is refused, and
-/// any other gets a warning in the log.
+/// Refuses the field of a new index that is meant as a lambda or as the body of one, but would be
+/// taken as a name that no document has. A name in double quotes is always accepted.
 #[doc(hidden)]
 pub fn check_name(written: &str) -> Result<()> {
-    if let Some(warning) = name_warning(written) {
+    if FieldPath::is_lambda(written) || written.starts_with('"') {
+        return Ok(());
+    }
+    // `lambda max: nm` is a plausible name.
+    let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
+    let reads_field = ["[\"", "['", ".get("].iter().any(|access| written.contains(access));
+    let is_lambda = parser::parse(written).is_ok_and(|parsed| reads_field || is_meant(parsed));
+    if is_lambda {
         path(written)?;
-        tracing::warn!(target: LOG_TARGET, "{warning}");
+        return Err(no_path(written, "this lambda does not use its document"));
+    }
+    if reads_field && !written.contains(".\"") { Err(expression(written)) } else { Ok(()) }
+}
+
+/// As [`check_name`], for a unique index or an expiry. On a wrong path they would silently hold for
+/// no document, so this also refuses `d.name`, `$.name`, `tags[0]` and `lower(name)`.
+#[doc(hidden)]
+pub fn check_constraint_name(written: &str) -> Result<()> {
+    check_name(written)?;
+    if FieldPath::is_lambda(written) || written.contains('"') {
+        return Ok(());
+    }
+    // A heading such as `Price (USD)` has a space before its bracket.
+    let is_applied = |pair: &[u8]| pair[0] != b' ' && b"[(".contains(&pair[1]);
+    let has_root = written.starts_with("d.") || written.starts_with("$.");
+    if has_root || written.as_bytes().windows(2).any(is_applied) {
+        return Err(expression(written));
     }
     Ok(())
 }
 
-/// The warning for the name of a field that is meant as a lambda: it is one that ignores its
-/// document, and has a parameter of one letter or uses the present time. `lambda max: nm` has none.
-#[doc(hidden)]
-pub fn name_warning(written: &str) -> Option<String> {
-    let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
-    (!FieldPath::is_lambda(written) && parser::parse(written).is_ok_and(is_meant)).then(|| {
-        format!(
-            "'{written}' does not use its document, so the index is on a field with this name; \
-             if you mean that field, put its name in double quotes"
-        )
-    })
+fn expression(written: &str) -> Error {
+    let advice = "it is an expression, not a path. Write a path such as address.city, or for an \
+                  index a whole lambda such as lambda d: d['email'].lower()";
+    no_path(written, advice)
+}
+
+fn no_path(written: &str, why: &str) -> Error {
+    Error::InvalidName {
+        kind: "index field".into(),
+        name: written.chars().take(SHOWN_CHARACTERS).collect(),
+        reason: format!("{why}. If a field has this name, put the name in double quotes"),
+    }
 }
 
 /// Compiles a lambda that [`path`] has accepted.

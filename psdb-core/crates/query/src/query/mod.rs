@@ -80,6 +80,3 @@ pub use source::{
     SourceIndex,
 };
 pub use spec::QuerySpec;
-
-/// The name of this module in log lines and their filters: its path in `psdb-core`.
-const LOG_TARGET: &str = "psdb_core::query";
