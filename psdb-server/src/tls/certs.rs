@@ -77,6 +77,24 @@ impl Holder {
     fn exists(&self) -> bool {
         self.places.iter().flatten().any(|file| file.symlink_metadata().is_ok())
     }
+
+    /// Refuses to replace files that may be those of another program or another CA.
+    fn check_replaceable(&self, ca: &CertificateAuthority) -> Result<(), ExitError> {
+        for files in &self.places {
+            let is_own =
+                CertificateDer::from_pem_file(&files[0]).is_ok_and(|it| ca.has_signed(&it));
+            if let Some(file) = files.iter().find(|file| !is_own && file.exists()) {
+                return Err(ExitError::usage(format!(
+                    "{} would be replaced, but {} is no certificate of this CA; move the files of \
+                     '{}' away, or choose another name",
+                    file.display(),
+                    files[0].display(),
+                    self.name
+                )));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The numbers of days that a certificate can have. Its dates end with the year 9999.
@@ -94,6 +112,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, ExitError> {
 
     // Sign all certificates first, so that a refusal changes none.
     let ca = CertificateAuthority::open(directory)?;
+    holders.iter().try_for_each(|holder| holder.check_replaceable(&ca))?;
     let mut signed = Vec::new();
     for Holder { name, is_node, places } in &holders {
         let hosts = match hosts {

@@ -34,13 +34,18 @@ impl FileReplacement {
         readers: FileReaders,
     ) -> Result<(), ExitError> {
         let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-        let new = target.with_added_extension(format!("{}.partial", std::process::id()));
         // Several links may lead to one file.
-        self.waiting.retain(|(_, other)| *other != target);
-        self.waiting.push((new.clone(), target));
+        if let Some(at) = self.waiting.iter().position(|(_, other)| *other == target) {
+            let (earlier, _) = self.waiting.remove(at);
+            fs::remove_file(&earlier).map_err(|error| not_written(&earlier, &error))?;
+        }
+
+        let new = target.with_added_extension(format!("{}.partial", std::process::id()));
+        let created = create(&new, readers).map_err(|error| not_written(&new, &error))?;
+        self.waiting.push((new, target));
 
         let existing = fs::metadata(file).ok();
-        write(&new, text, readers, existing.as_ref()).map_err(|error| not_written(file, &error))
+        write(created, text, existing.as_ref()).map_err(|error| not_written(file, &error))
     }
 
     /// Gives all files their new content.
@@ -61,19 +66,17 @@ impl Drop for FileReplacement {
     }
 }
 
-fn write(
-    path: &Path,
-    text: &str,
-    readers: FileReaders,
-    existing: Option<&fs::Metadata>,
-) -> io::Result<()> {
+/// Fails if the name is taken.
+fn create(path: &Path, readers: FileReaders) -> io::Result<File> {
     let mut options = File::options();
     if readers == FileReaders::Owner {
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     }
-    let mut file = options.write(true).create(true).truncate(true).open(path)?;
+    options.write(true).create_new(true).open(path)
+}
 
+fn write(mut file: File, text: &str, existing: Option<&fs::Metadata>) -> io::Result<()> {
     if let Some(existing) = existing {
         // With another owner, the node might not be able to read the file any more.
         #[cfg(unix)]

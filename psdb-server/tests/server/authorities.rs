@@ -56,6 +56,16 @@ fn directory_with(authorities: &[&str], key: &str) -> TempDir {
 }
 
 #[test]
+fn files_that_the_authority_has_not_signed_are_not_replaced() {
+    let (made, other) = (Certificates::make(), Certificates::make());
+    let directory = made.path("");
+    fs::write(made.path("web-key.pem"), "the key of another program").expect("it is written");
+    is_refused(&directory, "web", "web-key.pem would be replaced");
+    fs::copy(other.path("m1.pem"), made.path("m1.pem")).expect("it is copied");
+    is_refused(&directory, "m1", "no certificate of this CA");
+}
+
+#[test]
 fn half_an_authority_is_refused() {
     for away in ["ca-key.pem", "ca.pem"] {
         let made = Certificates::make();
