@@ -266,6 +266,9 @@ async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'
         if let Some(database) = &settings.database {
             psdb::validate_database_name(database)?;
         }
+        if let Work::Command(command, _) = &work {
+            run::check_has_data(command, &settings.location)?;
+        }
         connect(settings, &mut output, &mut work).await
     });
     let connection = match opened.await {

@@ -148,6 +148,23 @@ impl Command {
         }
     }
 
+    /// Whether the command is about the whole cluster, and succeeds in one that has no database.
+    pub(crate) fn reports_on_cluster(&self) -> bool {
+        match self {
+            Command::Snapshot(command) | Command::Stale(_, command) => command.reports_on_cluster(),
+            Command::Status { .. }
+            | Command::List
+            | Command::Workers
+            | Command::Masters
+            | Command::Shards { .. }
+            | Command::Compact
+            | Command::Lock(Lock::List)
+            | Command::User(User::List)
+            | Command::Migrate(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether the command can change a cluster that has no database, and so needs its directory.
     pub(crate) fn changes_an_empty_cluster(&self) -> bool {
         match self {

@@ -4,6 +4,7 @@
 //! ends or has created a database. If it fails before that, it creates no directory.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use psdb::Client;
@@ -15,7 +16,7 @@ use crate::command::{Backup, Command, Import, MemberChange};
 use crate::connection::ShellConnection;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::settings::{Format, Settings};
+use crate::settings::{DataLocation, Format, Settings};
 
 /// How often a trial is asked whether it has created a database.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -26,7 +27,8 @@ impl Runner {
     ///
     /// # Errors
     ///
-    /// The failure of the command in its trial, or of opening the directory.
+    /// The failure of the command in its trial, or of opening the directory. A command that reports
+    /// on a missing directory fails too, since the answer would be that of the cluster in memory.
     pub(super) async fn open_directory(&mut self, command: &Command) -> Done {
         if let (Command::Console { .. }, Some(path)) =
             (command, self.connection.missing_directory())
@@ -55,6 +57,10 @@ impl Runner {
         }
 
         let Some(directory) = self.connection.missing_directory() else { return Ok(()) };
+        if command.reports_on_cluster() {
+            let why = "the directory does not exist; 'create NAME' creates it";
+            return Err(no_data(directory, why));
+        }
         if command.operation().is_some()
             && !command.uses_no_database()
             && !std::mem::replace(&mut self.knows_of_missing_directory, true)
@@ -122,6 +128,24 @@ impl Runner {
         let _ = runner.connection.close().await;
         tried
     }
+}
+
+/// Refuses a `status` of a directory that exists, but has no database. Opening would create one, so
+/// a disk that is not mounted would look healthy.
+pub(crate) fn check_has_data(command: &Command, location: &DataLocation) -> Done {
+    let (Command::Status { .. }, DataLocation::Directory(path)) = (command, location) else {
+        return Ok(());
+    };
+    let lacks = |name: &&str| matches!(path.join(name).try_exists(), Ok(false));
+    if path.is_dir() && ["identity", "wal", "groups"].iter().all(lacks) {
+        return Err(no_data(path, "it is not a data directory; 'create NAME' makes it one"));
+    }
+    Ok(())
+}
+
+fn no_data(directory: &Path, why: &str) -> Failure {
+    let error = io::Error::new(io::ErrorKind::NotFound, why);
+    Failure::file("open", &directory.display().to_string(), error)
 }
 
 async fn has_databases(client: &Client) -> bool {

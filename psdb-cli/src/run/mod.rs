@@ -42,6 +42,7 @@ mod writes;
 
 pub(crate) use backup::{prune, verify};
 pub(crate) use cluster::WAIT_INTERVAL;
+pub(crate) use directory::check_has_data;
 
 use psdb::Client;
 use psdb::operations::{Documents, Reading};

@@ -58,3 +58,43 @@ fn the_import_of_a_dump_creates_the_directory() {
     assert!(ran.code == 0 && !ran.err.contains("does not exist"), "{}", ran.err);
     assert_eq!(run(&["--data-dir", &data, "-d", "films", "-o", "simple", "count"], "").out, "2\n");
 }
+
+/// A mistyped name, or a disk that is not mounted, must not look like an empty database.
+#[test]
+fn a_report_on_a_missing_directory_fails() {
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let empty = folder.path().display().to_string();
+    let typo = format!("{empty}/typo");
+    for command in [
+        "status",
+        "status --check",
+        "status --wait 1s",
+        "list",
+        "workers",
+        "masters",
+        "shards",
+        "lock list",
+        "user list",
+        "compact",
+    ] {
+        let ran = run(&["--data-dir", &typo, "-o", "simple"], command);
+        assert_eq!((ran.code, &*ran.out), (3, ""), "{command}: {}", ran.err);
+        assert!(ran.err.contains("typo: the directory does not exist"), "{command}: {}", ran.err);
+    }
+    assert_eq!(run(&["--data-dir", &empty, "status"], "").code, 3);
+    assert_eq!(std::fs::read_dir(&empty).expect("it stays").count(), 0);
+}
+
+#[test]
+fn a_new_directory_changes_no_file_of_another_program() {
+    for (name, code) in [("kept", 1), ("wal/end", 1), ("groups/g0-a.part", 1), ("notes", 0)] {
+        let folder = tempfile::tempdir().expect("a directory for the test");
+        let file = folder.path().join(name);
+        std::fs::create_dir_all(file.parent().expect("a parent")).expect("it can be created");
+        std::fs::write(&file, "mine").expect("it can be written");
+
+        let ran = run(&["--data-dir", folder.path().to_str().expect("UTF-8"), "create", "a"], "");
+        assert_eq!(ran.code, code, "{name}: {}", ran.err);
+        assert_eq!(std::fs::read_to_string(&file).expect("it stays"), "mine", "{name}");
+    }
+}
