@@ -72,6 +72,16 @@ impl ShellConnection {
         &self.client
     }
 
+    /// Returns false only if the database is known not to be encrypted.
+    pub(crate) async fn may_be_encrypted(&self) -> bool {
+        match (&self.postponed, &self.host) {
+            // The next command may create the directory, or find it created by another process.
+            (Some(settings), _) => settings.keys.data.encrypts_new_directory().unwrap_or(true),
+            (None, Host::Memory(_) | Host::Dev { is_on_disk: false, .. }) => false,
+            (None, _) => self.client.may_be_encrypted().await,
+        }
+    }
+
     /// Whether the nodes are servers.
     pub(crate) fn is_remote(&self) -> bool {
         matches!(self.host, Host::Servers)

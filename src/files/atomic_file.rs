@@ -6,12 +6,14 @@
 //! file.
 //!
 //! A symbolic link stays: the target is the file that it names, which need not exist. The new file
-//! has the permissions of the one that it replaces, before it has any content.
+//! has the permissions of the one that it replaces, before it has any content. A private file is
+//! for its owner only, whatever it replaces.
 //!
 //! Invariants:
 //! 1. Only [`AtomicFile::finish`] changes the target, unless that is a device or a pipe.
 //! 2. An unfinished file is removed when its [`AtomicFile`] is dropped, and by
 //!    [`remove_unfinished_and`].
+//! 3. No file but the target is replaced or removed, even one with the name of an unfinished file.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -76,12 +78,12 @@ impl Writer {
 }
 
 impl AtomicFile {
-    /// Begins to write `file`.
+    /// Begins to write `path`. If `is_private`, only its owner can open it.
     ///
     /// # Errors
     ///
     /// Errors of the operating system.
-    pub(super) fn open(path: &Path) -> io::Result<AtomicFile> {
+    pub(super) fn open(path: &Path, is_private: bool) -> io::Result<AtomicFile> {
         let (compression, _) = FileCompression::of(&path.to_string_lossy());
         let existing = fs::metadata(path).ok();
         if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
@@ -93,10 +95,14 @@ impl AtomicFile {
         }
 
         let target = behind_links(path, existing.is_some())?;
-        let (new_file, created) = create_partial(&target, existing.is_some())?;
+        let (new_file, created) = create_partial(&target, is_private || existing.is_some())?;
         let mut begun = AtomicFile { writer: None, rename: Some((new_file, target)) };
         if let Some(existing) = existing {
-            copy_permissions(&existing, &created);
+            copy_owner(&existing, &created);
+            if !is_private {
+                // A file system without permissions refuses this.
+                let _ = created.set_permissions(existing.permissions());
+            }
         }
         begun.writer = Some(Writer::new(compression, created)?);
         Ok(begun)
@@ -161,33 +167,40 @@ fn create_partial(target: &Path, is_private: bool) -> io::Result<(PathBuf, File)
         name.push(ending);
         PathBuf::from(name)
     };
-    let mut stem = with_ending(target, &format!(".{}", std::process::id()));
-    // Several exports of one process may have the same target.
-    while partial.contains(&with_ending(&stem, ".partial")) {
-        stem = with_ending(&stem, "+");
-    }
-    let path = with_ending(&stem, ".partial");
-
     let mut options = File::options();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_private { 0o600 } else { 0o666 });
     #[cfg(not(unix))]
     let _ = is_private;
-    let created = options.write(true).create(true).truncate(true).open(&path)?;
-    partial.push(path.clone());
-    Ok((path, created))
+    options.write(true).create_new(true);
+
+    let mut stem = with_ending(target, &format!(".{}", std::process::id()));
+    loop {
+        let path = with_ending(&stem, ".partial");
+        match options.open(&path) {
+            Ok(created) => {
+                partial.push(path.clone());
+                return Ok((path, created));
+            }
+            // It may be that of another export with the same target.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                stem = with_ending(&stem, "+");
+            }
+            Err(error) => return Err(error),
+        }
+    }
 }
 
-/// Gives `file` the owner, the group and the permissions of `existing`, as far as the user may and
-/// the file system can. Otherwise it stays private.
-fn copy_permissions(existing: &fs::Metadata, file: &File) {
+/// Gives `file` the owner and the group of `existing`, as far as the user may.
+fn copy_owner(existing: &fs::Metadata, file: &File) {
     #[cfg(unix)]
     {
         use std::os::unix::fs::{MetadataExt, fchown};
         let _ = fchown(file, None, Some(existing.gid()));
         let _ = fchown(file, Some(existing.uid()), None);
     }
-    let _ = file.set_permissions(existing.permissions());
+    #[cfg(not(unix))]
+    let _ = (existing, file);
 }
 
 /// The absolute path at the end of the symbolic links that begin at `path`.
@@ -232,21 +245,21 @@ mod tests {
         let file = path.as_path();
         let files = || fs::read_dir(directory.path()).expect("a directory").count();
 
-        let mut unfinished = AtomicFile::open(file).expect("opens");
+        let mut unfinished = AtomicFile::open(file, false).expect("opens");
         unfinished.write_all(b"half").expect("writes");
         unfinished.flush().expect("flushes");
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"old".to_vec(), 2));
         drop(unfinished);
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"old".to_vec(), 1));
 
-        let mut target = AtomicFile::open(file).expect("opens");
+        let mut target = AtomicFile::open(file, false).expect("opens");
         target.write_all(b"new").expect("writes");
         target.finish().expect("is renamed");
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"new".to_vec(), 1));
     }
 
     fn write(path: &Path, text: &str) -> io::Result<()> {
-        let mut target = AtomicFile::open(path)?;
+        let mut target = AtomicFile::open(path, false)?;
         target.write_all(text.as_bytes())?;
         target.finish()
     }
@@ -255,11 +268,20 @@ mod tests {
     fn two_exports_to_one_name_do_not_mix() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("out");
-        let mut slow = AtomicFile::open(&path).expect("opens");
+        let mut slow = AtomicFile::open(&path, false).expect("opens");
         slow.write_all(b"slow").and_then(|()| slow.flush()).expect("writes");
         write(&path, "the fast one").expect("writes");
         slow.finish().expect("is renamed");
         assert_eq!(fs::read(&path).expect("readable"), b"slow");
+    }
+
+    #[test]
+    fn a_file_with_the_name_of_an_unfinished_one_stays() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let other = directory.path().join(format!("out.{}.partial", std::process::id()));
+        fs::write(&other, "mine").expect("writable");
+        write(&directory.path().join("out"), "new").expect("writes");
+        assert_eq!(fs::read(&other).expect("readable"), b"mine");
     }
 
     #[cfg(unix)]

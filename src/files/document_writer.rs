@@ -28,6 +28,9 @@ pub struct ExportOptions {
     /// Write CSV for people, not for an import: with a byte order mark, null as an empty cell, and
     /// an apostrophe before text that would be a formula. It makes CSV the default format.
     pub for_spreadsheets: bool,
+    /// Give a file the mode 600, also if it replaces one. An [`Export`](super::Export) of an
+    /// encrypted database always does that.
+    pub is_private: bool,
 }
 
 /// What an export has done.
@@ -112,7 +115,8 @@ impl<'a> DocumentWriter<'a> {
     /// stays, and the file that it names is written. A device or a named pipe is written directly.
     pub fn create(path: impl AsRef<Path>, options: &ExportOptions) -> Result<Self, FileError> {
         let (format, note) = options.format_and_note(path.as_ref())?;
-        DocumentWriter::in_file(path.as_ref(), FileLayout::without_columns(format)?, note)
+        let shape = FileLayout::without_columns(format)?;
+        DocumentWriter::in_file(path.as_ref(), shape, note, options.is_private)
     }
 
     /// Begins to write to `writer`, which should have a buffer.
@@ -125,8 +129,9 @@ impl<'a> DocumentWriter<'a> {
         path: &Path,
         shape: FileLayout,
         note: Option<String>,
+        is_private: bool,
     ) -> Result<Self, FileError> {
-        let target = AtomicFile::open(path).map_err(FileError::Write)?;
+        let target = AtomicFile::open(path, is_private).map_err(FileError::Write)?;
         DocumentWriter { sink: Sink::File(Box::new(target)), shape, written: 0, note }.begin()
     }
 

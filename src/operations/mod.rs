@@ -116,6 +116,11 @@ impl Documents {
         &self.database
     }
 
+    /// Returns false only if the nodes say that they are not encrypted.
+    pub(crate) async fn may_be_encrypted(&self) -> bool {
+        self.client.may_be_encrypted().await
+    }
+
     fn stale(&self) -> Option<StaleReads> {
         match self.reading {
             Reading::Stale(max_age) => Some(self.database.stale_ok(max_age)),

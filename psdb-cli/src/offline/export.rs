@@ -49,7 +49,8 @@ pub(super) fn export(
     if file == "-" && output.format() == Format::Json {
         return Err(Failure::documents_as_json());
     }
-    let options = ExportOptions::default();
+    let mut options = ExportOptions::default();
+    options.is_private = env.key().is_some();
     let to_failure = |error| Failure::of_file(file, error);
     if matches!(
         options.format_for(file).map_err(to_failure)?,

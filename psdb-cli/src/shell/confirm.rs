@@ -16,7 +16,7 @@ use crate::output::simple::plural;
 use crate::run::Runner;
 use crate::settings::Settings;
 
-/// How the user confirms the plan of an `undo`.
+/// How the user confirms the plan of an `undo`, or a repair that drops writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlanConsent {
     /// The option `--yes` confirms every plan.

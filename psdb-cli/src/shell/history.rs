@@ -2,6 +2,8 @@
 //!
 //! The file is the one that `PSDB_HISTORY` names, by default `~/.psdb_history`. Each command is
 //! appended before it runs, so shells that run at the same time all keep theirs.
+//!
+//! Invariant: the file gets no command for an encrypted database, because commands have its values.
 
 use std::borrow::Cow;
 use std::fs::{self, File};

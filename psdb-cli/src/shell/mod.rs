@@ -46,6 +46,8 @@ pub(crate) struct Shell<'a> {
     editor: Editor<EditorHelper, FileHistory>,
     /// The file of the history; `None` keeps no history.
     history: Option<PathBuf>,
+    /// Whether the database is known not to be encrypted. Until then the file gets no command.
+    is_plain: bool,
     /// Whether the user was told that the history could not be saved.
     knows_of_lost_history: bool,
     dev: bool,
@@ -88,6 +90,7 @@ impl<'a> Shell<'a> {
             runner,
             editor,
             history,
+            is_plain: false,
             knows_of_lost_history: false,
             dev,
             yes,
@@ -141,7 +144,7 @@ impl<'a> Shell<'a> {
     /// Runs all commands of one input. A pasted text may have several.
     async fn run_text(&mut self, text: &str) -> AfterCommand {
         for command in statement::split(text) {
-            self.add_to_history(&command);
+            self.add_to_history(&command).await;
             match self.run_command(&command).await {
                 Ok(AfterCommand::Continue | AfterCommand::Confirm { .. }) => {}
                 Ok(AfterCommand::Leave) => return AfterCommand::Leave,
@@ -244,11 +247,19 @@ impl<'a> Shell<'a> {
     }
 
     /// The shell works even if the command does not get into the history.
-    fn add_to_history(&mut self, command: &str) {
+    async fn add_to_history(&mut self, command: &str) {
         if history::may_have_password(command) {
             return;
         }
         let _ = self.editor.add_history_entry(command);
+        if self.history.is_some() && !self.is_plain {
+            let connection = self.runner.connection();
+            if connection.may_be_encrypted().await {
+                return;
+            }
+            // Another process may create a missing directory with a key.
+            self.is_plain = connection.missing_directory().is_none();
+        }
         if let Some(path) = &self.history
             && let Err(error) = history::append(self.editor.history_mut(), path)
             && !std::mem::replace(&mut self.knows_of_lost_history, true)

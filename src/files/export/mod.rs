@@ -112,7 +112,8 @@ impl<'a> Export<'a> {
         Export { on_progress: Box::new(on_progress), ..self }
     }
 
-    /// Writes a file completely or not at all, as [`DocumentWriter::create`] does.
+    /// Writes a file completely or not at all, as [`DocumentWriter::create`] does. The file of an
+    /// encrypted database has the mode 600.
     ///
     /// # Errors
     ///
@@ -122,7 +123,8 @@ impl<'a> Export<'a> {
         let path = path.as_ref();
         let (format, note) = self.options.format_and_note(path)?;
         let (shape, rows) = self.start(format).await?;
-        self.write_all(rows, DocumentWriter::in_file(path, shape, note)?).await
+        let is_private = self.options.is_private || self.documents.may_be_encrypted().await;
+        self.write_all(rows, DocumentWriter::in_file(path, shape, note, is_private)?).await
     }
 
     /// Writes to `writer`, by default as NDJSON, and flushes it. The writes are small, so it should
