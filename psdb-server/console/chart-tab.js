@@ -33,7 +33,6 @@ const MEASURES = {
   max: "Maximum",
 };
 const ORDERS = { largest: "Largest first", smallest: "Smallest first", key: "By group" };
-const FLOATS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 6 });
 
 /**
  * @param {Context} context
@@ -244,15 +243,11 @@ function render(database, chart, answer) {
 }
 
 /**
- * Integers stay exact.
+ * A number has all digits that the server has sent.
  * @param {Json} value
  */
 function amount(value) {
   if (!(value instanceof JsonNumber)) return inlineValue(value);
-  if (/^-?\d+$/.test(value.text)) return BigInt(value.text).toLocaleString("en-US");
-  return h(
-    "span",
-    { title: value.text },
-    /e/i.test(value.text) ? value.text : FLOATS.format(Number(value.text)),
-  );
+  const grouped = value.text.replace(/\d+/, (whole) => BigInt(whole).toLocaleString("en-US"));
+  return h("span", { title: value.text }, grouped);
 }

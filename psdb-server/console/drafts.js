@@ -1,4 +1,5 @@
 // Edited text that is not saved yet. It stays with its user and its tab, also over a reload.
+// Browsers write that storage to the disk, so drafts for an encrypted database stay in memory.
 
 import { session } from "./session.js";
 import { thisTab } from "./storage.js";
@@ -45,7 +46,7 @@ export function discardDraftsOfOthers() {
 }
 
 function persist() {
-  thisTab.set("drafts", JSON.stringify([...drafts]));
+  thisTab.set("drafts", session?.may_be_encrypted ? null : JSON.stringify([...drafts]));
 }
 
 // A draft can have megabytes, so it is not stored at each key.

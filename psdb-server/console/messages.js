@@ -4,7 +4,8 @@
 /** @import { Json, JsonObject } from "./json.js" */
 
 /**
- * @typedef {{ user?: string, rights: string[], node: string, version: string, dev: boolean }} Session
+ * @typedef {{ user?: string, rights: string[], node: string, version: string, dev: boolean,
+ *   may_be_encrypted: boolean }} Session
  * @typedef {{ name: string, rights: string[],
  *   tokens: { name: string, expires_at_millis: number }[] }} User
  * @typedef {{ message: string, reason?: string, outcome?: string, field?: string,

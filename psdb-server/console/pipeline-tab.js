@@ -1,6 +1,7 @@
 // Runs the pipeline of the address, and shows its first results.
 //
-// A run leaves out the step `into`. Only its own button writes, after a confirmation.
+// A run leaves out the step `into`. Only its own button writes, after a confirmation, and only
+// while the form has the pipeline of the preview.
 
 import { ApiError, collect } from "./api.js";
 import { button, checkbox, submitButton } from "./controls.js";
@@ -48,6 +49,8 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
   let running = "";
   /** @type {Awaited<ReturnType<typeof preview>> | undefined} */
   let last;
+  /** Whether "Insert the results" has begun the present run. */
+  let asksAfterRun = false;
 
   /** @param {unknown} error */
   function showError(error) {
@@ -81,7 +84,14 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
 
   function reload() {
     last = undefined;
-    load(preview, (run) => render((last = run)));
+    asksAfterRun = false;
+    load(preview, (done) => {
+      last = done;
+      const { target, request } = done;
+      if (asksAfterRun && target && may("write", target) && !isEdited(request))
+        askInsert(name, path, target, request);
+      return render(done);
+    });
   }
 
   /** @param {NonNullable<typeof last>} run */
@@ -90,7 +100,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
     const count = counted(results.length, "result");
     const show = route().params.view === "json" ? resultsAsJson : resultsAsTable;
     return [
-      target && intoNotice(target, () => askInsert(name, path, target, request)),
+      target && intoNotice(target, () => insert(target, request)),
       ...resultNotices(answer),
       h(
         "div",
@@ -107,6 +117,35 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
         ? show(results, false)
         : emptyState("search", "No results", "Remove steps to see where they are lost."),
     ];
+  }
+
+  /**
+   * Previews a pipeline that was edited after its run, and then asks about that one.
+   * @param {string} target
+   * @param {Request} request
+   */
+  function insert(target, request) {
+    if (isEdited(request)) run(true);
+    else askInsert(name, path, target, request);
+  }
+
+  /** @param {Request} request of the last run */
+  function isEdited(request) {
+    const isStrict = Boolean(request.strict);
+    return running !== JSON.stringify(editor.steps()) || strict.input.checked !== isStrict;
+  }
+
+  /** @param {boolean} thenInsert */
+  function run(thenInsert) {
+    const steps = editor.steps();
+    shown = "";
+    go(
+      linkWith({
+        steps: steps.length ? JSON.stringify(steps) : "",
+        strict: strict.input.checked ? "1" : "",
+      }),
+    );
+    asksAfterRun = thenInsert;
   }
 
   function update() {
@@ -136,14 +175,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
 
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    const steps = editor.steps();
-    shown = "";
-    go(
-      linkWith({
-        steps: steps.length ? JSON.stringify(steps) : "",
-        strict: strict.input.checked ? "1" : "",
-      }),
-    );
+    run(false);
   });
   return { element: h("div", "stack", form, content), update, reload };
 }

@@ -35,6 +35,7 @@ impl ConsoleService for Api {
             node: self.node.to_string(),
             version: env!("CARGO_PKG_VERSION").into(),
             dev: self.dev.is_some(),
+            may_be_encrypted: client.may_be_encrypted().await,
         }))
     }
 

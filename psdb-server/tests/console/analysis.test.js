@@ -127,6 +127,43 @@ test("each kind of step runs from an address, and only a click writes", () =>
     assert.equal((await target.read("x")).n, 2);
   }));
 
+test("the results that are inserted are those of the pipeline on the screen", () =>
+  withPage(async ({ open, field, sees, press }) => {
+    const source = await createDatabase(server, '{"_id": "a"}');
+    const [first, second] = [await createDatabase(server, ""), await createDatabase(server, "")];
+    const steps = [
+      { kind: "select", value: '{"_id": "x", "n": 1}' },
+      { kind: "into", database: first.name },
+    ];
+    await open(server, `db/${source.name}/pipeline?${address({ steps: JSON.stringify(steps) })}`);
+    await sees("1 result");
+
+    await field("Value").fill('{"_id": "x", "n": 2}');
+    await field("Database").fill(second.name);
+    await press("Insert the results…");
+    await sees("Insert the results?");
+    await press("Insert");
+    await sees(`Inserted 1 document into ${second.name}`);
+    assert.equal((await second.read("x")).n, 2);
+    assert.equal(JSON.parse(await first.send("POST", "/count", {})).count, 0);
+  }));
+
+test("a chart shows all digits of its numbers", () =>
+  withPage(async ({ page, open }) => {
+    const numbers = ["18446744073709551615", "3765966.25", "0.00012345678", "-1234.5"];
+    const lines = numbers.map((n, key) => `{"key": ${key}, "n": ${n}}`);
+    const { name } = await createDatabase(server, lines.join("\n"));
+    const chart = { group: "d.key", measure: "max", of: "d.n", order: "key" };
+    await open(server, `db/${name}/chart?${address(chart)}`);
+    await page.locator(".chart").waitFor();
+    assert.deepEqual(await page.locator(".chart .numeric").allTextContents(), [
+      "18,446,744,073,709,551,615",
+      "3,765,966.25",
+      "0.00012345678",
+      "-1,234.5",
+    ]);
+  }));
+
 test("a window is built in the form, beside a union and a test for matches", () =>
   withPage(async ({ page, open, field, sees, press, enter }) => {
     const { name } = await createDatabase(server);
