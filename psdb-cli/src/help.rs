@@ -829,9 +829,10 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     ),
     offline(
         "check",
-        "check [--repair] DIR",
+        "check [--repair [--yes]] DIR",
         "find damage, and repair what can be repaired",
-        "DIR is a data directory that no process uses. Without --repair nothing is changed.\n\n  \
+        "DIR is a data directory that no process uses. Without --repair nothing is changed. A repair \
+         that drops writes asks first, or needs --yes.\n\n  \
          psdb check films-data",
     ),
     offline(

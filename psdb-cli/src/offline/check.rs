@@ -5,6 +5,8 @@
 //!
 //! A prepared transaction is no damage. If a page file has one, the log is applied to temporary
 //! copies of the shards, to say how it ends.
+//!
+//! Constraints come last, and only if the files have no damage left.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,18 +15,21 @@ use bytes::Bytes;
 use psdb::codec::frame;
 use psdb::env::Env;
 use psdb::metadata::{Command, Metadata};
-use psdb::raft::{Findings, Mended, Offline};
+use psdb::raft::{Findings, LogRepair, Mended, Offline};
 use psdb::shard::{Shard, prepared_writes};
 use psdb::storage::store::TreeReport;
 use psdb::storage::wal::WalReport;
 use psdb::storage::{DataKeys, PageCache, RecoveredStream, StorageError, Store};
+use psdb::worker::UnsoundConstraint;
 use psdb::{Error, GroupId};
 
+use super::constraints::{self, SoundFiles};
 use super::prepared::{Outcomes, Votes, trees_of};
 use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
 use crate::output::simple::counted;
 use crate::output::{Json, Output};
+use crate::shell::confirm::{self, PlanConsent};
 
 /// The results of a check.
 #[derive(Default)]
@@ -34,14 +39,18 @@ struct Report {
     repaired: Vec<Json>,
     unrepaired: Vec<Json>,
     damages: Vec<Damage>,
+    /// The last entry of the log that each page file has.
+    applied: BTreeMap<GroupId, u64>,
 }
 
-pub(super) fn check(
+/// Checks a directory. With a `consent` it also repairs.
+pub(super) async fn check(
     output: &mut Output,
     env: &Env,
     directory: &Path,
-    repair: bool,
+    consent: Option<PlanConsent>,
 ) -> Result<(), Failure> {
+    let repair = consent.is_some();
     let offline = open(env, directory)?;
     let mut report = Report::default();
 
@@ -52,10 +61,12 @@ pub(super) fn check(
 
     report.damages.extend(missing::identity(&offline, directory)?);
     if offline.is_log_missing()? {
-        report.missing_log(&offline, directory, repair);
+        report.missing_log(&offline, directory, consent).await?;
         report.damages.extend(missing::page_files(&offline, directory)?);
-    } else if repair && is_log_damaged(&offline)? {
-        report.mend_log(&offline, directory);
+    } else if let Some(consent) = consent
+        && is_log_damaged(&offline)?
+    {
+        report.mend_log(&offline, directory, consent).await?;
     }
     let (log, streams) = read_log(&offline, &mut report.damages)?.unzip();
     if log.is_none() && !repair {
@@ -71,9 +82,23 @@ pub(super) fn check(
         let count = counted(damaged, "damaged entries");
         report.lines.push(format!("the log has {count}, but the page files do not need them"));
     }
-    let prepared = decide_prepared(&offline, directory, streams, report.damages.is_empty())?;
+    let is_sound = report.damages.is_empty();
+    let files = SoundFiles { offline: &offline, log: &streams, applied: &report.applied };
+    let unsound = if is_sound { files.unsound(directory)? } else { Vec::new() };
+    let prepared = decide_prepared(&offline, directory, streams, is_sound)?;
 
-    let Report { mut lines, files, repaired, unrepaired, damages } = report;
+    drop(offline);
+    if repair && !unsound.is_empty() {
+        let results = constraints::repair(env, directory, &unsound).await?;
+        report.add_constraints(directory, &unsound, results);
+    } else {
+        let path = directory.display().to_string();
+        report
+            .damages
+            .extend(unsound.iter().map(|it| Damage::new(&path, 0, constraints::reason(it))));
+    }
+
+    let Report { mut lines, files, repaired, unrepaired, damages, .. } = report;
     let was_repaired = !repaired.is_empty();
     let mut fields = vec![
         ("files", Json::List(files)),
@@ -103,10 +128,8 @@ impl Report {
     ) -> Result<(), Failure> {
         let keys = DataKeys::of(&**offline.env().disk(), directory);
         if repair && keys.repair().map_err(Error::from)? {
-            let line =
-                format!("{}: a damaged copy of its data keys was replaced", directory.display());
-            self.repaired.push(Json::text(&*line));
-            self.lines.push(line);
+            let path = directory.display().to_string();
+            self.add_repaired(&path, "a damaged copy of its data keys was replaced");
         }
         collect_damage(keys.check(), &mut self.damages).map(drop)
     }
@@ -137,97 +160,178 @@ impl Report {
 
         self.damages.extend(damages);
         if let Some(findings) = findings {
+            self.applied.insert(group, findings.applied.0);
             self.add_findings(&path, findings);
         }
         Ok(())
     }
 
-    /// Reports a missing log. With `repair` it makes a new one, if that is possible.
-    fn missing_log(&mut self, offline: &Offline, directory: &Path, repair: bool) {
+    /// Reports a missing log. With a `consent` it makes a new one, if that is possible.
+    async fn missing_log(
+        &mut self,
+        offline: &Offline,
+        directory: &Path,
+        consent: Option<PlanConsent>,
+    ) -> Result<(), Failure> {
         let path = directory.join("wal").display().to_string();
-        let missing = "the log is missing, and with it all writes since the last checkpoints";
-        if !repair {
-            return self.damages.push(Damage::new(&path, 0, missing.into()));
+        if let Some(consent) = consent {
+            let loss = "what was written after the last checkpoints";
+            let made = match offline.plan_new_log(&after_lost_log()) {
+                Ok(repair) => self.apply(repair, (&path, loss), consent).await?,
+                Err(error) => Some(Err(error)),
+            };
+            match made {
+                Some(Ok(())) => {
+                    let text =
+                        format!("the log was missing, and a new one was made; {loss} is lost");
+                    self.add_repaired(&path, &text);
+                    return Ok(());
+                }
+                Some(Err(error)) => {
+                    self.add_unrepaired(&path, &format!("no new log can be made: {error}"));
+                }
+                None => {}
+            }
         }
 
-        match offline.renew_log(&after_lost_log()) {
-            Ok(()) => {
-                let line = format!(
-                    "{path}: the log was missing, and a new one was made; what was written after the \
-                     last checkpoints is lost"
-                );
-                self.repaired.push(Json::text(&*line));
-                self.lines.push(line);
-            }
-            Err(error) => {
-                let line = format!("{path}: no new log can be made: {error}");
-                self.unrepaired.push(Json::text(&*line));
-                self.lines.push(line);
-                self.damages.push(Damage::new(&path, 0, missing.into()));
-            }
-        }
+        let missing = "the log is missing, and with it all writes since the last checkpoints";
+        self.damages.push(Damage::new(&path, 0, missing.into()));
+        Ok(())
     }
 
     /// Rewrites a damaged log, and reports what that has lost.
-    fn mend_log(&mut self, offline: &Offline, directory: &Path) {
+    async fn mend_log(
+        &mut self,
+        offline: &Offline,
+        directory: &Path,
+        consent: PlanConsent,
+    ) -> Result<(), Failure> {
         // Masters that know no shards would found a new cluster, which refuses this directory.
         let can_continue = |group, log: &RecoveredStream| {
             let metadata = || offline.salvage::<Metadata>(group, log).ok()?.state.ok();
             group != GroupId::METADATA || metadata().is_some_and(|it| !it.map().shards.is_empty())
         };
-        let (text, list) = match offline.mend_log(&after_lost_log(), &can_continue) {
-            Ok(lost) if lost.is_empty() => ("the log was rewritten".into(), &mut self.repaired),
-            Ok(lost) => {
-                let files: Vec<_> = lost.iter().map(|group| format!("g{}.psdb", group.0)).collect();
-                let text = format!(
-                    "the log was rewritten; what was written to {} from the damage on is lost, \
-                     unless a checkpoint has it",
-                    files.join(", ")
-                );
-                (text, &mut self.repaired)
+        let path = directory.join("wal").display().to_string();
+        let mut text = "the log was rewritten".to_owned();
+        let mended = match offline.plan_mended_log(&after_lost_log(), &can_continue) {
+            Ok(repair) => {
+                let files: Vec<_> =
+                    repair.shortened().iter().map(|it| format!("g{}.psdb", it.0)).collect();
+                let loss = format!("what was written to {} from the damage on", files.join(", "));
+                if !files.is_empty() {
+                    text = format!("{text}; {loss} is lost, unless a checkpoint has it");
+                }
+                self.apply(repair, (&path, &loss), consent).await?
             }
-            Err(error) => {
+            Err(error) => Some(Err(error)),
+        };
+
+        match mended {
+            Some(Ok(())) => self.add_repaired(&path, &text),
+            Some(Err(error)) => {
                 // The last line names the first damage, and must not advise this command again.
                 if let Error::Corrupt { path, offset, reason } = &error {
                     self.damages.insert(0, Damage::new(path, *offset, reason.clone()));
                 }
-                (format!("the log cannot be repaired: {error}"), &mut self.unrepaired)
+                self.add_unrepaired(&path, &format!("the log cannot be repaired: {error}"));
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Writes the new log at `path`. If that drops writes, which `loss` describes, and the user does
+    /// not agree, it reports that and returns `None`.
+    async fn apply(
+        &mut self,
+        repair: LogRepair<'_>,
+        (path, loss): (&str, &str),
+        consent: PlanConsent,
+    ) -> Result<Option<psdb::Result<()>>, Failure> {
+        let may_apply = match consent {
+            _ if repair.shortened().is_empty() => true,
+            PlanConsent::Given => true,
+            PlanConsent::Missing => false,
+            PlanConsent::Asked => {
+                let question = format!("Repair {path}, and drop {loss} permanently? [y/N] ");
+                match confirm::ask(question).await {
+                    Err(Failure::Declined) => false,
+                    answer => answer.map(|()| true)?,
+                }
             }
         };
-        let line = format!("{}: {text}", directory.join("wal").display());
-        list.push(Json::text(&*line));
+        if may_apply {
+            return Ok(Some(repair.apply()));
+        }
+
+        let reason = format!(
+            "the log was not changed, because its repair drops {loss}; restore a backup, or repeat \
+             the command with --yes"
+        );
+        self.unrepaired.push(Json::text(&*format!("{path}: {reason}")));
+        self.damages.insert(0, Damage::new(path, 0, reason));
+        Ok(None)
+    }
+
+    /// Reports the results of repairing constraints.
+    fn add_constraints(
+        &mut self,
+        directory: &Path,
+        unsound: &[UnsoundConstraint],
+        results: Vec<psdb::Result<()>>,
+    ) {
+        let path = directory.display().to_string();
+        for (UnsoundConstraint { what, .. }, result) in unsound.iter().zip(results) {
+            let Err(error) = result else {
+                self.add_repaired(&path, &format!("{what} holds for all documents again"));
+                continue;
+            };
+            let cure = match error {
+                Error::Duplicates { .. } | Error::Violators { .. } => {
+                    "; it is not ready until you change these documents and repeat the command"
+                }
+                _ => "",
+            };
+            let reason = format!("{what} was not repaired: {error}{cure}");
+            self.unrepaired.push(Json::text(&*format!("{path}: {reason}")));
+            self.damages.push(Damage::new(&path, 0, reason));
+        }
+    }
+
+    fn add_repaired(&mut self, path: &str, text: &str) {
+        let line = format!("{path}: {text}");
+        self.repaired.push(Json::text(&*line));
+        self.lines.push(line);
+    }
+
+    fn add_unrepaired(&mut self, path: &str, text: &str) {
+        let line = format!("{path}: {text}");
+        self.unrepaired.push(Json::text(&*line));
         self.lines.push(line);
     }
 
     /// Reports the result of a repair.
     fn add_repair(&mut self, path: &str, repaired: &Mended) {
-        let (text, list) = match repaired {
-            Mended::Sound => (
-                "its last checkpoint is complete; the next two checkpoints replace the damaged part"
-                    .to_owned(),
-                &mut self.unrepaired,
+        match repaired {
+            Mended::Sound => self.add_unrepaired(
+                path,
+                "its last checkpoint is complete; the next two checkpoints replace the damaged part",
             ),
-            Mended::UsedPages => {
-                ("its list of used pages was rebuilt".to_owned(), &mut self.repaired)
-            }
+            Mended::UsedPages => self.add_repaired(path, "its list of used pages was rebuilt"),
             Mended::Anew(old_file) => {
                 let old_file = old_file.display();
                 let text =
                     format!("its indexes were rebuilt in a new file; the old file is {old_file}");
-                (text, &mut self.repaired)
+                self.add_repaired(path, &text);
             }
             Mended::Impossible(reason) => {
                 let text = format!(
                     "it cannot be repaired ({reason}); rebuild this node from its peers, or save \
                      what can be read with: psdb -d NAME export --offline DIR FILE"
                 );
-                (text, &mut self.unrepaired)
+                self.add_unrepaired(path, &text);
             }
-        };
-
-        let line = format!("{path}: {text}");
-        list.push(Json::text(&*line));
-        self.lines.push(line);
+        }
     }
 
     /// Reports the contents of a page file, and its damage.
@@ -254,9 +358,10 @@ impl Report {
     }
 }
 
-/// The command that keeps the ids of lost databases from being used again.
+/// The command that keeps the ids of lost databases from being used again, and that makes the
+/// constraints pending.
 fn after_lost_log() -> BTreeMap<GroupId, Bytes> {
-    [(GroupId::METADATA, frame::encode(&Command::LogWasLost))].into()
+    [(GroupId::METADATA, frame::encode(&Command::WritesWereLost))].into()
 }
 
 /// Whether the log does not open, or has a damaged entry.

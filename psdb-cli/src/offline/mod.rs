@@ -2,7 +2,8 @@
 //! that no process uses. They also work when a node cannot start with it.
 //!
 //! - `check` finds damage and changes nothing. With `--repair` it rebuilds indexes and lists of
-//!   used pages from other data, and names the damage that it cannot repair.
+//!   used pages from other data, and names the damage that it cannot repair. It drops writes only
+//!   with the user's consent.
 //! - `export` reads all pages that are not damaged. If a page file is complete, it also applies the
 //!   log to it.
 //! - Both decide transactions that are prepared and not finished ([`prepared`]).
@@ -10,6 +11,7 @@
 //! **Not supported:** the directories of several nodes in one command.
 
 mod check;
+mod constraints;
 mod contents;
 mod export;
 mod missing;
@@ -29,17 +31,18 @@ use crate::failure::Failure;
 use crate::output::{Json, Output};
 use crate::parse;
 use crate::settings::{Format, Settings};
+use crate::shell::confirm::PlanConsent;
 
 /// A command for a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OfflineTask {
-    /// Finds damage, and repairs it with `repair`.
-    Check { directory: String, repair: bool },
+    /// Finds damage, and repairs it with `repair`. `yes` allows the repair to drop writes.
+    Check { directory: String, repair: bool, yes: bool },
     /// Writes the documents of a database to a file, or to standard output if `file` is `-`.
     Export { directory: String, file: String },
 }
 
-const CHECK_USAGE: &str = "check [--repair] DIR";
+const CHECK_USAGE: &str = "check [--repair [--yes]] DIR";
 const EXPORT_USAGE: &str = "export --offline DIR [FILE]";
 
 impl OfflineTask {
@@ -48,11 +51,14 @@ impl OfflineTask {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match &words[..] {
             ["check", rest @ ..] => {
-                let names: Vec<&str> =
-                    rest.iter().copied().filter(|word| *word != "--repair").collect();
-                let repair = names.len() < rest.len();
+                let repair = rest.contains(&"--repair");
+                let yes = rest.contains(&"--yes") || rest.contains(&"-y");
+                let mut names = rest.to_vec();
+                names.retain(|word| !["--repair", "--yes", "-y"].contains(word));
                 let checked = match names[..] {
-                    [directory] => Ok(OfflineTask::Check { directory: directory.into(), repair }),
+                    [directory] => {
+                        Ok(OfflineTask::Check { directory: directory.into(), repair, yes })
+                    }
                     _ => Err(wrong_number_of_names(&names, 1, CHECK_USAGE)),
                 };
                 Some(check_paths(&names, CHECK_USAGE).and(checked))
@@ -85,8 +91,9 @@ impl OfflineTask {
         let key = settings.keys.data.key_of(Path::new(directory)).await?;
         let env = &key.into_iter().fold(Env::real(), Env::with_key);
         match self {
-            OfflineTask::Check { directory, repair } => {
-                check::check(output, env, Path::new(directory), *repair)
+            OfflineTask::Check { directory, repair, yes } => {
+                let consent = if *yes { PlanConsent::Given } else { PlanConsent::of(settings) };
+                check::check(output, env, Path::new(directory), repair.then_some(consent)).await
             }
             OfflineTask::Export { directory, file } => export::export(
                 output,

@@ -129,7 +129,7 @@ fn help_is_text_unless_json_is_chosen() {
 
     // Commands for a folder, and those of `psdb dev`, have help too.
     for (words, part) in [
-        (&["help", "check"][..], "check [--repair] DIR"),
+        (&["help", "check"][..], "check [--repair [--yes]] DIR"),
         (&["help", "export", "--offline"], "export --offline DIR [FILE]"),
         (&["help", "partition"], "only in 'psdb dev'"),
     ] {

@@ -21,12 +21,15 @@ mod import;
 mod indexes;
 mod lambdas;
 mod locks;
+mod lost_writes;
 mod members;
 mod missing_directory;
 mod models;
 mod offline;
 mod pipelines;
 mod prepared;
+#[cfg(unix)]
+mod private_files;
 mod released;
 mod results;
 mod search;

@@ -252,13 +252,13 @@ fn an_export_leaves_no_temporary_file() {
 #[test]
 fn a_signal_removes_the_partial_file_of_an_export() {
     use std::os::unix::process::ExitStatusExt as _;
-    use std::process::{Command, Stdio};
-    use std::time::Duration;
+    use std::process::Command;
 
-    use rustix::fs::{CWD, Mode, mkfifoat};
     use rustix::process::{Pid, Signal, kill_process};
 
     let (place, path) = directory();
+    let lines = format!("{{\"text\": \"{}\"}}\n", "y".repeat(2_000)).repeat(5_000);
+    assert_eq!(run(&["--data-dir", &path, "-d", "notes", "import", "-"], lines).code, 0);
     let folder = place.path().join("out");
     fs::create_dir(&folder).expect("writable");
     let target = folder.join("saved.ndjson");
@@ -272,25 +272,24 @@ fn a_signal_removes_the_partial_file_of_an_export() {
         (offline, "--default-signal", &[Signal::HUP], (None, Some(1))),
         (offline, "--default-signal", &[Signal::INT], (Some(130), None)),
     ] {
-        // The partial file is a named pipe that is too small for the documents, so the export
-        // cannot end before the signal. It waits until the pipe is there.
-        let mut command = Command::new("env");
-        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-        command.args([handling, "sh", "-c", r#"read -r line; exec "$@""#, "sh"]);
-        command.args([env!("CARGO_BIN_EXE_psdb"), "-d", "notes"]).args(export).arg(&target);
-        let mut running = command.stdin(Stdio::piped()).spawn().expect("it starts");
-        let partial = folder.join(format!("saved.ndjson.{}.partial", running.id()));
-        mkfifoat(CWD, &partial, Mode::RWXU).expect("writable");
-        drop(running.stdin.take());
-
-        let (opened, reader) = std::sync::mpsc::channel();
-        std::thread::spawn(move || opened.send(fs::File::open(partial).expect("a pipe")));
-        let _reader = reader.recv_timeout(Duration::from_mins(1)).expect("the export begins");
-        for signal in signals {
-            kill_process(Pid::from_child(&running), *signal).expect("the process is ours");
-        }
-
-        let status = running.wait().expect("it ends");
+        let attempt = || {
+            let mut command = Command::new("env");
+            command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+            command.args([handling, env!("CARGO_BIN_EXE_psdb"), "-d", "notes"]);
+            let mut running = command.args(export).arg(&target).spawn().expect("it starts");
+            while names(&folder).is_empty() {
+                assert!(running.try_wait().expect("it is ours").is_none() || target.exists());
+                std::thread::yield_now();
+            }
+            for signal in signals {
+                let _has_ended = kill_process(Pid::from_child(&running), *signal);
+            }
+            let status = running.wait().expect("it ends");
+            // The export may be complete before the signal has an effect.
+            fs::remove_file(&target).is_err().then_some(status)
+        };
+        let status = std::iter::repeat_with(attempt).take(20).flatten().next();
+        let status = status.expect("a signal comes in time");
         assert_eq!((status.code(), status.signal()), end, "{export:?} {signals:?}");
         assert_eq!(names(&folder), BTreeSet::new(), "{export:?} {signals:?}");
     }
@@ -373,7 +372,9 @@ fn a_missing_log_is_reported_and_repair_makes_a_new_one() {
 
     let ran = run(&["check", &path], "");
     assert!(ran.code == 65 && ran.err.contains("the log is missing"), "{}{}", ran.out, ran.err);
-    let ran = run(&["-o", "json", "check", "--repair", &path], "");
+    let ran = run(&["check", "--repair", &path], "");
+    assert!(ran.code == 65 && ran.err.contains("--yes"), "{ran:?}");
+    let ran = run(&["-o", "json", "check", "--repair", "--yes", &path], "");
     let answer = &ran.objects()[0];
     assert_eq!((ran.code, &answer["ok"]), (0, &true.into()), "{answer}");
     let repaired = answer["repaired"].to_string();
@@ -399,7 +400,7 @@ fn a_missing_file_is_damage() {
         }
         has_damage(&["-d", "notes", "export", "--offline", &path], "g1.psdb");
         has_damage(&["check", &path], "g1.psdb");
-        has_damage(&["check", "--repair", &path], "g1.psdb");
+        has_damage(&["check", "--repair", "--yes", &path], "g1.psdb");
     }
 
     let (_place, path) = directory();

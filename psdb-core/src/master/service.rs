@@ -169,6 +169,11 @@ impl Core {
                 let decision = Box::pin(self.recover_shards(&request, timeout)).await?;
                 Ok(MasterResponse::RecoveryDecided(Box::new(decision)))
             }
+            MasterRequest::ReportLostWrites { worker } => {
+                let worker = NodeId::from_name(&worker);
+                self.propose(&Command::WorkerLostWrites { worker }, timeout).await?;
+                Ok(MasterResponse::Done)
+            }
             MasterRequest::DrainWorker { worker, draining } => {
                 self.drain_worker(&worker, draining, timeout).await?;
                 Ok(MasterResponse::Done)

@@ -290,6 +290,15 @@ pub enum Command {
         /// Whether it becomes the database again. If not, it is kept beside it.
         takes_name: bool,
     },
+    /// As [`Command::LogWasLost`], and all constraints have to be checked again. `psdb check
+    /// --repair` writes it into a log of any level. Repeatable.
+    WritesWereLost,
+    /// A repair has dropped writes of a worker's shards, so the constraints of their databases have
+    /// to be checked again. Repeatable.
+    WorkerLostWrites {
+        /// The worker.
+        worker: NodeId,
+    },
 }
 
 /// What a worker reports of itself when it starts.

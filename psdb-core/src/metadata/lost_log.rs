@@ -9,18 +9,48 @@
 //!   counters skip many numbers.
 //! - A shard may lack a database, or have other indexes. So every database is opened again on its
 //!   shards, and they are told its indexes again, as after an interrupted creation.
+//! - A document may have lost the claim on its unique value, or break a rule again. So these
+//!   constraints become pending, until a client has checked the documents.
 //!
 //! **Not supported:** restoring the names of databases that were created after the checkpoint.
 
 use std::sync::Arc;
 
-use super::Metadata;
-use crate::protocol::{DatabaseState, LayoutName};
+use super::migration::check_accepts_writes;
+use super::{DatabaseRecord, Metadata};
+use crate::protocol::{DatabaseState, LayoutName, Pending};
+use crate::types::NodeId;
 
 /// More numbers than are used between two checkpoints.
 const NUMBERS_SKIPPED: u64 = 1_000_000;
 
 impl Metadata {
+    /// The databases whose constraints have to hold. Layouts of a resharding and databases that a
+    /// migration has closed for writes are left out, because they may be incomplete.
+    pub(crate) fn constrained_databases(&self) -> impl Iterator<Item = &DatabaseRecord> {
+        self.databases().filter(|DatabaseRecord { info, .. }| {
+            info.state != DatabaseState::Deleting
+                && LayoutName::parse(&info.name).is_none()
+                && check_accepts_writes(&info.indexes).is_ok()
+        })
+    }
+
+    /// Makes the unique indexes and rules pending: those of the databases on a worker, or all.
+    pub(super) fn doubt_constraints(&mut self, worker: Option<NodeId>) {
+        let is_affected = |record: &&DatabaseRecord| {
+            let mut placements = record.info.shards.iter().filter_map(|it| self.map.shards.get(it));
+            worker.is_none_or(|worker| placements.any(|it| it.replicas.contains_key(&worker)))
+        };
+        let mut in_doubt = Vec::new();
+        for DatabaseRecord { info, .. } in self.constrained_databases().filter(is_affected) {
+            let checks = info.indexes.iter().filter(|it| it.is_ready_check());
+            in_doubt.extend(checks.map(|it| (info.id, it.name.clone())));
+        }
+        for (database, name) in in_doubt {
+            self.make_pending(database, &name, Pending::AFTER_LOSS);
+        }
+    }
+
     pub(super) fn log_was_lost(&mut self) {
         self.last_database += NUMBERS_SKIPPED;
         self.last_token += NUMBERS_SKIPPED;

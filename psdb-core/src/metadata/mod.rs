@@ -322,6 +322,15 @@ impl Metadata {
                 self.log_was_lost();
                 Ok(Response::Done)
             }
+            Command::WritesWereLost => {
+                self.log_was_lost();
+                self.doubt_constraints(None);
+                Ok(Response::Done)
+            }
+            Command::WorkerLostWrites { worker } => {
+                self.doubt_constraints(Some(worker));
+                Ok(Response::Done)
+            }
         };
         Ok(answer.unwrap_or_else(Response::Refused))
     }

@@ -470,6 +470,7 @@ impl MasterRequest {
             | MasterRequest::Survey { .. }
             | MasterRequest::SurveySources
             | MasterRequest::RecoverShards(_)
+            | MasterRequest::ReportLostWrites { .. }
             | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::EndHold { .. }
             | MasterRequest::ReportCondition(_)

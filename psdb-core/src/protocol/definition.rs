@@ -84,6 +84,11 @@ pub struct Pending {
     pub was_ordinary: bool,
 }
 
+impl Pending {
+    /// The attempt of a constraint that was ready until a repair dropped writes.
+    pub(crate) const AFTER_LOSS: u64 = u64::MAX;
+}
+
 /// What tells a definition from the others of its database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefinitionName<'a> {

@@ -521,6 +521,11 @@ pub enum MasterRequest {
         /// The name of the database.
         name: String,
     },
+    /// A worker reports that a repair has dropped writes of its shards. Repeatable.
+    ReportLostWrites {
+        /// Its name.
+        worker: String,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

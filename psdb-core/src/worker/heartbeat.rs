@@ -30,7 +30,7 @@ use crate::protocol::{
     Condition, FilesCheck, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck,
     Recovery, RecoveryDecision, ShardLoad, Symptom,
 };
-use crate::raft::{Group, NEWEST_LEVEL};
+use crate::raft::{Group, LOST_WRITES_NOTE, NEWEST_LEVEL};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
 use crate::sorted::Gather as _;
@@ -80,6 +80,8 @@ impl Heartbeats {
             Ok(survivor) => survivor,
             Err(error) => return report_failure(&core.failure, error),
         };
+        let mut has_lost_writes =
+            core.env.disk().exists(&core.directory.path().join(LOST_WRITES_NOTE));
         loop {
             if let Some(waiting) = survivor.take() {
                 let Some(decided) = core.stop.unless(Box::pin(self.decision(&waiting))).await
@@ -101,8 +103,16 @@ impl Heartbeats {
                 Ok(reply) => self.join(reply).await,
                 Err(error) => Err(error),
             };
+            if has_lost_writes && joined.is_ok() {
+                let reporting = core.stop.unless(Box::pin(self.report_lost_writes()));
+                let Some(reported) = reporting.await else { return };
+                match reported {
+                    Ok(()) => has_lost_writes = false,
+                    Err(error) => tracing::warn!(%error, "could not report the lost writes yet"),
+                }
+            }
             match joined {
-                Ok(_) if survivor.is_some() => {}
+                Ok(_) if survivor.is_some() || has_lost_writes => {}
                 Ok(map) => core.replicas.follow(map).await,
                 Err(error) => self.handle_error(error).await,
             }
@@ -129,7 +139,7 @@ impl Heartbeats {
             core.replicas.free_log().await;
             core.directory.grow_reserve(core.replicas.logged_bytes()).await;
 
-            let pause = if survivor.is_some() {
+            let pause = if survivor.is_some() || has_lost_writes {
                 core.options.heartbeat
             } else if core.replicas.epoch().0 == 0 {
                 FIRST_MAP_INTERVAL
@@ -160,6 +170,19 @@ impl Heartbeats {
             tracing::warn!(worker = %self.core.options.name, "the recovery waits: {reason}");
         }
         None
+    }
+
+    /// Tells the masters that a repair has dropped writes, and removes its note. No replica runs
+    /// until then, because its constraints would count as ready.
+    async fn report_lost_writes(&self) -> Result<()> {
+        let request = MasterRequest::ReportLostWrites { worker: self.core.options.name.clone() };
+        let (what, group, masters) = ("the masters", GroupId::METADATA, &self.addresses());
+        let reply =
+            self.masters.call(what, Service::Master, group, masters, &request, HEARTBEAT_TIMEOUT);
+        let MasterResponse::Done = reply.await? else {
+            return Err(Error::unexpected_response(what));
+        };
+        self.core.directory.remove_note(LOST_WRITES_NOTE).await
     }
 
     /// Sends a heartbeat and returns the masters' answer.

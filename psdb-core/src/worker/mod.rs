@@ -30,6 +30,7 @@ mod backup;
 mod changes;
 mod commits;
 mod compaction;
+mod constraint_audit;
 mod constraints;
 mod cursors;
 mod expiry;
@@ -82,6 +83,8 @@ use crate::transport::{
 use crate::types::{
     Address, DatabaseId, DocumentId, Error, GroupId, LogIndex, NodeId, Result, ShardId,
 };
+#[doc(hidden)]
+pub use constraint_audit::{ConstraintAudit, UnsoundConstraint};
 pub use expiry::ExpiryFigures;
 pub use feed::FeedFigures;
 pub use query_bounds::QueryBounds;

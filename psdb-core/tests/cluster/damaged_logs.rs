@@ -224,7 +224,9 @@ async fn an_embedded_database_opens_after_a_repair_with_the_writes_before_the_da
         let refused = Cluster::open_in(env.clone(), path).await.err().expect("writes are lost");
         assert!(refused.to_string().contains("psdb check --repair /data"), "{refused}");
         let offline = Offline::open(&env, path).expect("locks");
-        assert!(!offline.mend_log(&[].into(), &|_, _| true).expect("repairs").is_empty());
+        let repair = offline.plan_mended_log(&[].into(), &|_, _| true).expect("plans");
+        assert!(!repair.shortened().is_empty());
+        repair.apply().expect("repairs");
         drop(offline);
 
         let repaired = Cluster::open_in(env, path).await.expect("opens");

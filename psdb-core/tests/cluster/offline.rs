@@ -10,7 +10,7 @@ use bytes::Bytes;
 use psdb_core::codec::frame;
 use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk};
 use psdb_core::metadata::{Command, Metadata};
-use psdb_core::raft::{Mended, Offline, RaftConfig};
+use psdb_core::raft::{LogRepair, Mended, Offline, RaftConfig};
 use psdb_core::shard::Shard;
 use psdb_core::storage::{PageCache, Store};
 use psdb_core::{Cluster, Database, DocumentId, Error, GroupId};
@@ -335,7 +335,7 @@ async fn a_node_without_its_log_goes_on_from_its_page_files() {
     assert!(matches!(refused, Error::Corrupt { .. }), "{refused}");
     let node = offline(&env);
     assert!(node.is_log_missing().expect("looks"));
-    node.renew_log(&first_command()).expect("makes a log");
+    node.plan_new_log(&first_command()).and_then(LogRepair::apply).expect("makes a log");
     assert!(!node.is_log_missing().expect("looks"));
     let log = node.log().expect("whole").1;
     assert!(node.unmatched(&log).expect("looks").is_empty());
@@ -371,7 +371,7 @@ async fn a_resharded_database_outlasts_the_loss_of_the_log() {
     cluster.crash(psdb_core::Address::EMBEDDED).await.expect("it exists");
     drop(cluster);
     remove_log(&disk);
-    offline(&env).renew_log(&first_command()).expect("makes a log");
+    offline(&env).plan_new_log(&first_command()).and_then(LogRepair::apply).expect("makes a log");
 
     let client = Cluster::open_in(env, DIR).await.expect("opens").client();
     assert_eq!(client.database("kept").count_all().await.expect("counts").count, 50);
@@ -390,7 +390,7 @@ async fn a_resharding_ends_on_a_shard_that_has_lost_everything() {
     let lost = offline(&env).path(GroupId::of_shard(psdb_core::ShardId(0)));
     disk.remove(&lost).expect("removes");
     remove_log(&disk);
-    offline(&env).renew_log(&first_command()).expect("makes a log");
+    offline(&env).plan_new_log(&first_command()).and_then(LogRepair::apply).expect("makes a log");
 
     let client = Cluster::open_in(env, DIR).await.expect("opens").client();
     client.database("kept").reshard(3).await.expect("reshards again");
@@ -412,7 +412,7 @@ async fn a_replica_with_others_gets_no_new_log() {
 
     let env = cluster.env().with_disk(std::sync::Arc::new(disk));
     let node = Offline::open(&env, dir).expect("no node has it open");
-    let refused = node.renew_log(&BTreeMap::new()).expect_err("the others may know more");
+    let refused = node.plan_new_log(&BTreeMap::new()).err().expect("the others may know more");
     assert!(matches!(refused, Error::NotReady { .. }), "{refused}");
     assert!(refused.to_string().contains("new name"), "{refused}");
     drop(node);

@@ -17,7 +17,7 @@
 use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
 use crate::client::Database;
 use crate::protocol::calls;
-use crate::protocol::{IndexDefinition, IndexState, IndexStatus, shard_calls};
+use crate::protocol::{IndexDefinition, IndexState, IndexStatus, Pending, shard_calls};
 use crate::types::{Error, IndexName, Outcome, Result};
 
 /// How often a client begins again when others change the same constraint.
@@ -59,6 +59,33 @@ impl Database {
             what: format!("setting a constraint of database '{}'", self.name()),
             reason: "other clients change the same one again and again".into(),
         })
+    }
+
+    /// Checks the documents again for the pending rule or the unique index with this name, and
+    /// takes the claims that they lack. If they break it, it stays pending, and so checks writes.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Duplicates`], [`Error::Violators`], [`Error::Unavailable`].
+    #[doc(hidden)]
+    pub async fn recheck_constraint(&self, name: &IndexName) -> Result<()> {
+        let doubt = |all: &mut Vec<IndexDefinition>| {
+            for known in all.iter_mut().filter(|it| it.name == *name && it.is_unique()) {
+                *known = known.to_pending(Pending::AFTER_LOSS, true);
+            }
+            Ok(())
+        };
+        let pending = self.redefine(&doubt).await?.into_iter().find(|it| it.name == *name);
+        let pending = pending.ok_or_else(Error::dropped_meanwhile)?;
+        self.check_documents(&pending).await?;
+
+        let confirmed = pending.confirmed();
+        let confirm = |all: &mut Vec<IndexDefinition>| {
+            end(all, &pending, Some(&confirmed));
+            Ok(())
+        };
+        self.redefine(&confirm).await?;
+        self.await_shards(&confirmed.name).await.map(drop)
     }
 
     /// Waits until all shards enforce a pending definition, and checks the older documents.

@@ -1,13 +1,13 @@
 //! Checks, repairs and reads the data directory of a node that does not run.
 //!
 //! ```text
-//! check      reads all pages and pointers, then all entries, and tries to build the state of them
-//! unmatched  finds missing page files, and page files that are not in the log
-//! repair     rebuilds the list of used pages in place. If that is not enough, it makes a new file
-//!            from the intact trees, and the state machine rebuilds the others (its indexes)
-//! renew_log  makes a log that begins where the page files end, for a group with one replica
-//! mend_log   drops the damaged part of the log, for a group with one replica
-//! salvage    reads what can be read, and applies the log to it
+//! check            reads all pages and pointers, then all entries, and tries to build the state of them
+//! unmatched        finds missing page files, and page files that are not in the log
+//! repair           rebuilds the list of used pages in place, or else makes a new file from the
+//!                  intact trees, and the state machine rebuilds the others (its indexes)
+//! plan_new_log     a log that begins where the page files end, for a group with one replica
+//! plan_mended_log  a log without its damaged part, for a group with one replica
+//! salvage          reads what can be read, and applies the log to it
 //! ```
 //! A new page file replaces the old one only when it is complete and durable. The old file stays,
 //! with `.damaged` at the end of its name.
@@ -15,6 +15,7 @@
 //! **Not supported:** finding out whether the last entries of the log were committed. In a group
 //! with one replica all of them were.
 
+mod log_repair;
 mod survivor;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,10 @@ use crate::storage::{
     lock_existing,
 };
 use crate::types::{Error, GroupId, LogIndex, Result};
+
+pub(crate) use log_repair::LOST_WRITES_NOTE;
+pub use log_repair::LogRepair;
+use log_repair::NewLog;
 
 /// How many errors of entries are listed at most.
 const MAX_LISTED_ERRORS: usize = 100;
@@ -176,8 +181,8 @@ impl Offline {
         Ok(unmatched)
     }
 
-    /// Replaces a missing log with a new one that begins where the page files end. All writes after
-    /// the last checkpoints are lost.
+    /// Plans a log in place of a missing one, which begins where the page files end. All writes
+    /// after the last checkpoints are lost.
     ///
     /// `first` has one command for each of some groups. It becomes the first entry of the group.
     ///
@@ -186,7 +191,7 @@ impl Offline {
     /// [`Error::NotReady`] when a group has other members. They may have later entries, and this
     /// replica does not know any more what it has promised to them. [`Error::Corrupt`] when a page
     /// file cannot be read, or when the page file of the masters is missing; [`Error::Storage`].
-    pub fn renew_log(&self, first: &BTreeMap<GroupId, Bytes>) -> Result<()> {
+    pub fn plan_new_log(&self, first: &BTreeMap<GroupId, Bytes>) -> Result<LogRepair<'_>> {
         let mut streams = BTreeMap::new();
         for group in self.groups()? {
             let trees =
@@ -203,25 +208,25 @@ impl Offline {
             let path = self.path(*group).display().to_string();
             return Err(Error::Corrupt { path, offset: 0, reason: reason.into() });
         }
-        Ok(Wal::make(&self.env, &self.dir.join("wal"), &streams)?)
+        let shortened = streams.keys().map(|stream| GroupId(*stream)).collect();
+        Ok(LogRepair { offline: self, log: NewLog::Empty(streams), shortened })
     }
 
-    /// Rewrites a damaged log. A group with one replica loses its writes from the first damage
-    /// that no checkpoint covers. Other groups get them from their peers when the node runs.
+    /// Plans to rewrite a damaged log. A group with one replica loses its writes from the first
+    /// damage that no checkpoint covers. Other groups get them from their peers when the node runs.
     ///
-    /// Returns the groups that may have lost writes. If there are any, each command of `first`
-    /// becomes the next entry of its group. `can_continue` says whether what is left of the log of
-    /// such a group is enough.
+    /// If any group may lose writes, each command of `first` becomes the next entry of its group.
+    /// `can_continue` says whether what is left of the log of such a group is enough.
     ///
     /// # Errors
     ///
-    /// [`Error::Storage`]; [`Error::Corrupt`] when too little can be read. Then nothing is changed.
+    /// [`Error::Storage`]; [`Error::Corrupt`] when too little can be read.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn mend_log(
+    pub fn plan_mended_log(
         &self,
         first: &BTreeMap<GroupId, Bytes>,
         can_continue: &dyn Fn(GroupId, &RecoveredStream) -> bool,
-    ) -> Result<Vec<GroupId>> {
+    ) -> Result<LogRepair<'_>> {
         let mut salvage = Salvage::read(&self.env, &self.dir, &self.cache)?;
         let is_complete = salvage.log.is_complete;
         let too_early = || Error::Corrupt {
@@ -251,8 +256,7 @@ impl Offline {
                 continue_after_loss(log, state, first.get(group));
             }
         }
-        salvage.replace_log(&self.env, &self.dir)?;
-        Ok(shortened)
+        Ok(LogRepair { offline: self, log: NewLog::Salvaged(salvage), shortened })
     }
 
     /// Returns the path of a group's page file.
