@@ -286,8 +286,9 @@ def test_a_document_that_could_not_be_read_again_is_not_stored(psdb_client):
             store(wrong)
     assert things.find().to_list() == [Painted(None)]
 
+    psdb_client["things"].update(id, {"size": "large"})
     with pytest.raises(psdb.InvalidValue, match="the write was applied") as raised:
-        things.update(id, {"size": "large"}, returning="new")
+        things.update(id, {"color": Color.RED}, returning="new")
     assert (raised.value.outcome, raised.value.details["document"]["size"]) == ("unknown", "large")
 
 
@@ -350,17 +351,14 @@ def test_paths_and_later_steps_have_the_defaults_of_the_model(psdb_client):
     assert later.group(**sums).to_list() == [{"path": 3, "attribute": 3, "added": 10}]
 
 
-def test_a_name_that_the_model_lacks_has_a_warning(psdb_client):
+def test_a_name_that_the_model_lacks_is_refused_in_a_patch(psdb_client):
     bookings = psdb_client.create("bookings", model=Booking)
     booking, changes = bookings.insert(Booking(Cash(1))), {"saets": 1}
-    for call in [
-        lambda: bookings.update(booking, changes),
-        lambda: bookings.update(booking, lambda t: {"saets": t.seats}),
-        lambda: bookings.update(booking, lambda t: {**changes}),
-        lambda: bookings.find(sort="saets"),
-    ]:
-        with pytest.warns(psdb.FieldWarning, match="no field 'saets'; did you mean 'seats'"):
-            call()
+    for patch in [changes, lambda t: {**changes}, {"paid": {"amount": 1, "bnak": "north"}}]:
+        with pytest.raises(psdb.InvalidValue, match="did you mean '(seats|bank)'"):
+            bookings.update(booking, patch)
+    with pytest.warns(psdb.FieldWarning, match="no field 'saets'; did you mean 'seats'"):
+        bookings.find(sort="saets")
 
 
 def test_a_result_of_set_is_a_dict_that_its_model_reads(psdb_client):

@@ -4,17 +4,25 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from os import PathLike
 from types import FunctionType
-from typing import Any, Literal, TypeAlias, TypeVar, cast
+from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar, cast
 from uuid import UUID
 
 from ._errors import InvalidArgument, InvalidQuery, InvalidValue
 from ._events import EVENT_ZONE
-from ._lambdas import Argument, Purpose, read_path, translate, translate_step
+from ._lambdas import (
+    Argument,
+    Purpose,
+    keeping_defaults,
+    read_path,
+    translate,
+    translate_patch,
+    translate_step,
+)
 from ._lambdas.parameters import sent_parameters
-from ._models import reader
-from ._names import stored_path, with_stored_names
-from ._native import known_text, stored
-from ._values import OWN_TIMES, own_time_text
+from ._model_checks import check_patch_alone, read_again, traits
+from ._names import ANY_VALUE, stored_path, unseen_values, with_stored_names
+from ._native import known_text, path_names, path_texts, stored
+from ._values import own_time_text
 
 T = TypeVar("T")
 
@@ -39,10 +47,26 @@ Text: TypeAlias = tuple[str, dict[str, object] | None]
 
 
 _OPERATORS = frozenset("$set $unset $inc $mul $min $max $push $pull $addToSet $rename".split())
-# What a model may need of a document that is not stored yet.
-_OWN_FIELDS = {"_id": str(UUID(int=0)), "_version": 1} | dict.fromkeys(
-    OWN_TIMES, "1970-01-01T00:00:00.000Z"
-)
+
+
+class Change(NamedTuple):
+    """A write. It has `fields` or the text of a `function`, unless it deletes."""
+
+    kind: Literal["update", "replace", "delete"]
+    fields: Any = None
+    function: str | None = None
+    parameters: Any = None
+    unset: Sequence[str] = ()
+    upsert: bool = False
+    if_version: int | None = None
+    if_created_at: object = None
+    returning: Returning = None
+    #: The names that the function sets, if the model can read all that it may return for them.
+    checked: Any = None
+
+    def sent(self) -> tuple[Any, ...]:
+        """The write as the native module reads it."""
+        return self[:-1]
 
 
 def condition(function: Lambda[Any], model: Argument, taken: Container[str] | None) -> Text:
@@ -95,14 +119,27 @@ def is_lambda(key: str) -> bool:
     return key.lstrip().startswith("lambda ") and ":" in key
 
 
-def index_fields(key: IndexKey[Any], model: type | None) -> list[Text]:
+def index_fields(key: IndexKey[Any], model: type | None, unique: bool = False) -> list[Text]:
     """The fields of one index. A lambda keeps the values that it has now."""
-    return [
-        (stored_path(model, field), None)
-        if isinstance(field, str) and not is_lambda(field)
-        else translate(field, model, (), "index", lasting=True)
-        for field in (key if isinstance(key, tuple | list) else [key])
-    ]
+    keys = key if isinstance(key, tuple | list) else [key]
+    return [_index_field(it, model, unique) for it in keys]
+
+
+def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
+    if not isinstance(key, str) or is_lambda(key):
+        text, values = translate(key, model, (), "index", lasting=True)
+        return keeping_defaults(text) if unique else text, values
+
+    path = stored_path(model, key)
+    unseen = [] if model is None else unseen_values(model, path_names(path))
+    if model and unique and unseen:
+        raise InvalidArgument(
+            f"a unique index on the path {key!r} would not see the documents that lack it, for "
+            f"which {model.__name__} has a default or an alias; give a lambda that returns this "
+            "attribute, as in create_index(lambda d: d.name, unique=True, name=...)"
+        )
+    # Only a lambda can read a field under several names.
+    return read_path((key,), False, model, (), "index")[0] if ANY_VALUE in unseen else (path, None)
 
 
 def rule(function: Lambda[Any], model: type | None, by_text: bool = False) -> Text:
@@ -116,31 +153,37 @@ def rule(function: Lambda[Any], model: type | None, by_text: bool = False) -> Te
 
 def document(given: object, model: type | None) -> object:
     """Returns a document to store. One that its model could not read again is refused."""
-    if isinstance(given, list | str | bytes):
-        advice = "insert_many takes several, and json.loads reads a text"
-        raise InvalidValue(f"a document is a dict or a model, not {type(given).__name__}; {advice}")
-    if model is None:
-        return given
-    fields = stored(with_stored_names(given, model, warns=False))
-    if isinstance(fields, dict):
-        try:
-            reader(model)(_OWN_FIELDS | fields)
-        except InvalidValue as error:
-            said = str(error).replace(f"the document {_OWN_FIELDS['_id']!r}", "the document")
-            raise InvalidValue(f"nothing is stored: {said}") from error.__cause__
+    fields = _stored_document(given, model)
+    if model is not None and isinstance(fields, dict):
+        read_again(model, fields)
     return fields
 
 
-def fields_to_set(given: object, model: type | None) -> object:
-    """Returns the fields of a patch under their stored names."""
+def _stored_document(given: object, model: type | None) -> object:
+    if isinstance(given, list | str | bytes):
+        advice = "insert_many takes several, and json.loads reads a text"
+        raise InvalidValue(f"a document is a dict or a model, not {type(given).__name__}; {advice}")
+    return given if model is None else _object(stored(with_stored_names(given, model)), given)
+
+
+def _object(fields: object, given: object) -> object:
+    if not isinstance(fields, dict):
+        raise InvalidValue(f"a document is a dict or a model, not {type(given).__name__}")
+    return fields
+
+
+def fields_to_set(given: object, model: type | None) -> Any:
+    """Returns the fields of a patch under their stored names. Refuses what a model cannot read."""
     # The test for an abstract class is slow.
     if type(given) is not dict and not isinstance(given, Mapping):
-        return given
+        return document(given, model) if model else given
     if not _OPERATORS.isdisjoint(given):
         name = min(_OPERATORS.intersection(given))
         example = 'lambda d: {"n": d["n"] + 1}'
         raise InvalidValue(f"PSDB has no operator {name}; give the fields, or one like {example}")
-    return given if model is None else with_stored_names(given, model)
+    if model is None or model is dict:
+        return given
+    return check_patch_alone(model, with_stored_names(given, model))
 
 
 def moment(time: Time) -> str | timedelta:
@@ -222,18 +265,33 @@ def change(
     if_version: int | None = None,
     if_created_at: object = None,
     returning: Returning = None,
-) -> tuple[tuple[Any, ...], Parameters]:
-    """A change as the native module reads it, and its parameters with those of its lambda."""
-    function = None
+) -> tuple[Any, Parameters]:
+    """A change, and its parameters with those of its lambda.
+
+    With a model it is a `Change`, and otherwise the tuple that the native module reads.
+    """
+    model = None if model is dict else model
+    function = checked = None
     if isinstance(patch, str) or callable(patch):
-        function, values = translate(patch, model, parameters or (), "patch")
+        if model and kind == "update":
+            function, values, checked = translate_patch(patch, model, parameters or ())
+        else:
+            function, values = translate(patch, model, parameters or (), "patch")
         patch, parameters = None, {**(parameters or {}), **values}
     elif kind != "delete":
-        patch = (document if kind == "replace" else fields_to_set)(patch, model)
+        patch = (_stored_document if kind == "replace" else fields_to_set)(patch, model)
     has_paths = type(unset) is not tuple or unset
-    paths = [stored_path(model, path) for path in several(unset)] if has_paths else ()
+    paths = [it for path in several(unset) for it in _removed(path, model)] if has_paths else ()
     if if_created_at and isinstance(if_created_at, datetime):
         if_created_at = own_time_text(if_created_at)
     sent = parameters and sent_parameters(parameters)
     write = (kind, patch, function, sent, paths, upsert, if_version, if_created_at, returning)
-    return write, parameters
+    return write if model is None else Change(*write, checked), parameters
+
+
+def _removed(path: str, model: type | None) -> list[str]:
+    """The paths to remove for one. A field of a model would be read from its aliases otherwise."""
+    path = stored_path(model, path, warns=False)
+    first, *inner = path_names(path) if model else [path]
+    names = traits(model).names.get(first) if model and not inner else None
+    return [path_texts([name])[0] for name in names] if names else [path]

@@ -25,7 +25,7 @@ _BUFFER_BYTES = 1 << 20
 def parquet_copies(paths: list[Path]) -> ParquetCopies:
     """Converts the files of Arrow among these paths."""
     copies = ParquetCopies()
-    for path in dict.fromkeys(map(os.fspath, paths)):
+    for path in dict.fromkeys(os.fspath(it) for it in paths):
         start = _start_of(path)
         # The names of a CSV file can begin with the same letters.
         if start.startswith((_FILE, _STREAM, _FEATHER_1)) and b"\0" in start:

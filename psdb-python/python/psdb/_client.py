@@ -77,7 +77,7 @@ class Client(Scope):
         """
         database: Database[Any] = Database(self._run, self._client, name, model)
         indexes = [index_fields(key, model) for key in several(index)]
-        uniques = [index_fields(key, model) for key in several(unique)]
+        uniques = [index_fields(key, model, True) for key in several(unique)]
         databases = _native.Databases(self._client)
         call = databases.create(name, indexes, uniques, shards, deny_full_scan, exist_ok)
         return self._run(call, lambda _: database)

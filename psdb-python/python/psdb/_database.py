@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
@@ -33,6 +34,7 @@ from ._events import Event, WriteKind
 from ._feed import Feed
 from ._files import ExportFormat, ImportOptions, exported, import_options, import_paths
 from ._inserts import Stream, documents_in
+from ._model_writes import ModelWrites
 from ._models import reader
 from ._names import stored_path
 from ._pipeline import Pipeline
@@ -47,7 +49,7 @@ from ._reports import (
     UndoReport,
 )
 from ._results import Page, Results
-from ._runner import Runner, need_blocking, nothing, run_or_else, same
+from ._runner import Runner, Steps, need_blocking, nothing, run_steps, same
 from ._values import Vector, is_array, plain
 from ._warnings import Skipped, counted, noted, warn_of_skipped
 
@@ -72,6 +74,8 @@ class Database(Generic[T]):
         self._model = model
         self._documents = _native.Documents(client, name)
         self._read: Callable[[Any], T] = same if model is None else reader(model)
+        has_fields = model is not None and model is not dict
+        self._writes = ModelWrites(client, name, model) if model and has_fields else None
 
     def __repr__(self) -> str:
         return f"<psdb.Database {self.name!r}>"
@@ -187,8 +191,10 @@ class Database(Generic[T]):
         write, _ = change(
             model, "update", patch, parameters, unset, upsert, if_version, if_created_at, returning
         )
-        call = self._documents.write_one(id, write)
-        return self._run(call, self._written if returning else nothing)
+        decode = self._written if returning else nothing
+        if self._writes:
+            return run_steps(self._run, self._writes.update(id, write), decode)
+        return self._run(self._documents.write_one(id, write), decode)
 
     @overload
     def replace(
@@ -237,11 +243,15 @@ class Database(Generic[T]):
         returning: Returning = None,
         parameters: Parameters = None,
     ) -> T | None:
-        """Replaces all fields. A document that has its `_version` must not have changed since."""
+        """Replaces all fields. A document that has its `_version` must not have changed since.
+
+        With a model, the stored fields that it does not read stay.
+        """
         options = (upsert, if_version, if_created_at, returning)
         write, _ = change(self._model, "replace", document, parameters, (), *options)
-        call = self._documents.write_one(id, write)
-        return self._run(call, self._written)
+        if self._writes:
+            return run_steps(self._run, self._writes.replace(id, document, write), self._written)
+        return self._run(self._documents.write_one(id, write), self._written)
 
     @overload
     def delete(
@@ -271,14 +281,16 @@ class Database(Generic[T]):
     ) -> T | None:
         """Deletes a document. Raises `NotFound` if there is none."""
         options = (if_version, if_created_at, returning)
-        write, _ = change(self._model, "delete", None, None, (), False, *options)
+        write, _ = change(None, "delete", None, None, (), False, *options)
         return self._run(self._documents.write_one(id, write), self._written)
 
     def upsert_by(self, index: str, fields: T | Mapping[str, object]) -> str:
         """Updates or inserts the document with these values of a unique index. Returns its id."""
         patch = fields_to_set(fields, self._model)
-        call = self._documents.upsert_by(self._index(index), patch)
-        return self._run(call, str)
+        index = self._index(index)
+        if self._writes:
+            return run_steps(self._run, self._writes.upsert_by(index, fields, patch), str)
+        return self._run(self._documents.upsert_by(index, patch), str)
 
     def find_and_update(
         self,
@@ -294,8 +306,9 @@ class Database(Generic[T]):
         """Updates the first document that matches, and returns it. No two callers get the same."""
         write, taken = change(self._model, "update", patch, parameters, unset, returning=returning)
         first = query(self._model, filter, None, sort, descending, taken=taken)
-        call = self._documents.write_first(first, write)
-        return self._run(call, self._written)
+        if self._writes:
+            return run_steps(self._run, self._writes.update_matching(first, write, True), self._written)
+        return self._run(self._documents.write_first(first, write), self._written)
 
     def find_and_delete(
         self,
@@ -307,7 +320,7 @@ class Database(Generic[T]):
     ) -> T | None:
         """Deletes the first document that matches, and returns it."""
         first = query(self._model, filter, parameters, sort, descending)
-        write, _ = change(self._model, "delete")
+        write, _ = change(None, "delete")
         return self._run(self._documents.write_first(first, write), self._written)
 
     def update_many(
@@ -322,12 +335,14 @@ class Database(Generic[T]):
         patch = {} if patch is None else patch
         write, taken = change(self._model, "update", patch, parameters, unset)
         matching = query(self._model, _given(filter), None, taken=taken)
-        call = self._documents.write_all(matching, write)
-        return self._run(call, counted)
+        if self._writes:
+            steps = self._writes.update_matching(matching, write, False)
+            return run_steps(self._run, steps, counted)
+        return self._run(self._documents.write_all(matching, write), counted)
 
     def delete_many(self, filter: Lambda[T], *, parameters: Parameters = None) -> int:
         """Deletes all documents that match, one by one. Returns how many were deleted."""
-        write, _ = change(self._model, "delete")
+        write, _ = change(None, "delete")
         matching = query(self._model, _given(filter), parameters)
         return self._run(self._documents.write_all(matching, write), counted)
 
@@ -350,6 +365,8 @@ class Database(Generic[T]):
 
     def get_by(self, index: str, value: object) -> T | None:
         """Returns the document with this value of a unique index, or None."""
+        if self._writes:
+            return run_steps(self._run, self._writes.get_by(self._index(index), value), self._one)
         return self._run(self._documents.get_by(self._index(index), value), self._one)
 
     @overload
@@ -663,15 +680,20 @@ class Database(Generic[T]):
         An index for `search` has as `text` its language, or "none". One for `nearest` has as
         `vector` the number of dimensions, or as `signs` if it is for `candidates`.
         """
-        keys, kind = index_fields(fields, self._model), (text, vector, signs)
+        keys, kind = index_fields(fields, self._model, unique), (text, vector, signs)
 
         def call(by_text: bool = False) -> _native.Call:
             rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
             options = (name, unique, rule, background, kind)
             return self._definitions().create_index(self.name, keys, *options)
 
-        # The same call of release 0.1.2 may have created it, with another text for `only_if`.
-        return run_or_else(self._run, call(), AlreadyExists, partial(call, by_text=True), _created)
+        def steps(first: _native.Call) -> Steps[Any]:
+            # The same call of release 0.1.2 may have created it, with another text for `only_if`.
+            with suppress(AlreadyExists):
+                return (yield first)
+            return (yield call(by_text=True))
+
+        return run_steps(self._run, steps(call()), _created)
 
     def indexes(self) -> list[IndexInfo]:
         """Lists the indexes."""
@@ -872,7 +894,10 @@ class Database(Generic[T]):
         return _native.Feeds(self._client, self.name)
 
     def _with(self, client: _native.Client) -> Database[T]:
-        return Database(self._run, client, self.name, self._model)
+        other = Database(self._run, client, self.name, self._model)
+        if self._writes and other._writes:
+            other._writes.indexes = self._writes.indexes
+        return other
 
     def _one(self, document: object) -> T | None:
         return None if document is None else self._read(document)

@@ -148,7 +148,7 @@ class SkippedWarning(UserWarning):
 
 
 class FieldWarning(UserWarning):
-    """A call names a field that its model or its documents lack, or a join that cannot match."""
+    """A query names a field that its model or its documents lack, or a join that cannot match."""
 
 
 _BY_REASON: dict[str, type[Error]] = {

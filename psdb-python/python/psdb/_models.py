@@ -1,26 +1,30 @@
 """Builds dataclasses, TypedDicts and pydantic models from stored documents.
 
 Each annotation becomes a function that checks a stored value and undoes the rule of `_values`.
-A pydantic model then validates the result, and decides about values that do not fit the rule.
+A pydantic model validates the document as it is stored. Only if it refuses that, as a strict one
+does, it gets the results of these functions.
 
 **See also:** `_lambdas.shapes`, which reads the same annotations to translate lambdas.
 """
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 import sys
 import types
 import typing
 from collections import abc
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from datetime import date, datetime, time
 from enum import Enum
 from typing import Any, NamedTuple, TypeVar
 
+from . import _pydantic
 from ._errors import InvalidValue
 from ._native import stored as stored_form
+from ._pydantic import Place, is_validated
 from ._values import OWN_FIELDS, is_a, is_array, is_dataclass, is_pydantic, plain, stored_names
 
 T = TypeVar("T")
@@ -51,6 +55,8 @@ class Field(NamedTuple):
     annotation: Any
     is_required: bool
     default: Any = NO_DEFAULT
+    #: Where it is read from, in that order, if its aliases name more than the stored name.
+    places: tuple[Place, ...] = ()
 
 
 class _Mismatch(Exception):
@@ -59,6 +65,10 @@ class _Mismatch(Exception):
     def __init__(self, problem: str, *path: object) -> None:
         self.problem = problem
         self.path = path
+
+    def __str__(self) -> str:
+        path = ".".join(map(str, self.path))
+        return f"the field {path!r} {self.problem}" if path else f"it {self.problem}"
 
 
 def reader(model: type[T]) -> Callable[[dict[str, Any]], T]:
@@ -75,6 +85,19 @@ def reader(model: type[T]) -> Callable[[dict[str, Any]], T]:
     return _document_reader(cls)
 
 
+def check_values(model: Any, document: dict[str, Any], names: Collection[str]) -> None:
+    """Raises `InvalidValue` if a model cannot read these fields. Other fields do not count."""
+    try:
+        if is_validated(model):
+            _validation(model).check(document, names)
+        else:
+            for name, _, item in _field_readers(model):
+                if name in names:
+                    _at(name, item, document[name])
+    except _Mismatch as mismatch:
+        raise InvalidValue(str(mismatch)) from mismatch.__cause__
+
+
 def is_model(cls: object) -> bool:
     """Whether the instances of `cls` are stored as objects with known fields."""
     is_root = is_a(cls, "pydantic.root_model", "RootModel")
@@ -89,15 +112,17 @@ def is_typed_dict(cls: object) -> bool:
 @functools.lru_cache(maxsize=1024)
 def fields(model: Any) -> dict[str, Field]:
     """Returns the stored fields of a model by the names that they have in Python."""
-    if is_pydantic(model):
-        if not model.__pydantic_complete__:
+    if is_validated(model):
+        if is_pydantic(model) and not model.__pydantic_complete__:
             model.model_rebuild(raise_errors=False)
+        hints = {} if is_pydantic(model) else _hints(model)
         found = {}
         for name, stored in stored_names(model).items():
-            it = model.model_fields[name]
+            it = _pydantic.field_info(model, name)
             is_computed = it.is_required() or it.default_factory
             default = _empty(it.default_factory) if is_computed else it.default
-            found[name] = Field(stored, it.annotation, it.is_required(), default)
+            annotation, places = hints.get(name, it.annotation), _places(model, name, stored)
+            found[name] = Field(stored, annotation, it.is_required(), default, places)
         return found
 
     hints = _hints(model)
@@ -159,6 +184,16 @@ def _is_required(model: Any, name: str, annotation: Any) -> bool:
     return name in model.__required_keys__
 
 
+def _places(model: Any, name: str, stored: str) -> tuple[Place, ...]:
+    places = _pydantic.aliases(model, name)
+    if (stored,) not in places:
+        # What the model does not look for is passed in place of its first name.
+        named = [at for at, place in enumerate(places) if len(place) == 1]
+        is_by_name = stored == name and (not named or name in _pydantic.input_names(model, name))
+        places.insert(len(places) if is_by_name or not named else named[0], (stored,))
+    return tuple(places) if len(places) > 1 else ()
+
+
 def _empty(factory: Any) -> Any:
     return factory() if factory in (list, dict, set, tuple, frozenset) else NO_DEFAULT
 
@@ -173,11 +208,9 @@ def _document_reader(model: type) -> Read:
         try:
             return build(document)
         except _Mismatch as mismatch:
-            path = ".".join(map(str, mismatch.path))
-            subject = f"the field {path!r}" if path else "it"
             raise InvalidValue(
                 f"the document {document.get('_id')!r} cannot be read as {model.__name__}: "
-                f"{subject} {mismatch.problem}"
+                f"{mismatch}"
             ) from mismatch.__cause__
 
     return read
@@ -196,7 +229,7 @@ def _reader(annotation: Any) -> Read:
         return _unchanged
 
     if is_model(cls):
-        return _pydantic(cls) if is_pydantic(cls) else _record(cls)
+        return _validation(cls).read if is_validated(cls) else _record(cls)
     if issubclass(cls, Enum):
         return _literal(tuple(cls), otherwise=cls)
     if cls in (str, int, bool, types.NoneType):
@@ -362,21 +395,22 @@ def _object(key: Read, item: Read) -> Read:
     return read
 
 
+@functools.lru_cache(maxsize=1024)
+def _field_readers(model: Any) -> list[tuple[str, bool, Read]]:
+    return [(name, it.is_required, _reader(it.annotation)) for name, it in fields(model).items()]
+
+
 def _record(model: Any) -> Read:
     """Reads a dataclass or a TypedDict."""
     declared = getattr(model, "__dataclass_fields__", {})
     set_later = [name for name, field in declared.items() if not field.init]
-
-    @functools.cache
-    def readers() -> list[tuple[str, bool, Read]]:
-        return [(n, it.is_required, _reader(it.annotation)) for n, it in fields(model).items()]
 
     def read(value: Any) -> Any:
         if not isinstance(value, dict):
             raise _wrong(value, model.__name__)
 
         found = {}
-        for name, is_required, item in readers():
+        for name, is_required, item in _field_readers(model):
             if name in value:
                 found[name] = _at(name, item, value[name])
             elif is_required and declared and name in OWN_FIELDS:
@@ -396,53 +430,141 @@ def _record(model: Any) -> Read:
     return read
 
 
-def _pydantic(model: Any) -> Read:
-    keeps_others = model.model_config.get("extra") == "allow"
+class _Input(NamedTuple):
+    """One way to pass a stored document to a pydantic model."""
 
-    @functools.cache
-    def readers() -> dict[str, tuple[str, Read]]:
-        return {
-            it.stored_name: (_input_name(model, name), _reader(it.annotation))
-            for name, it in fields(model).items()
-        }
+    #: Fields of PSDB that the model does not get.
+    hidden: frozenset[str]
+    #: The fields that are converted first, by their stored names.
+    converted: dict[str, Read]
+    validate: Read
 
-    def read(value: Any) -> Any:
+
+class _Validation:
+    """Reads a pydantic model. It looks at the fields late, because one may contain the model."""
+
+    def __init__(self, model: Any) -> None:
+        self._model = model
+        self._keeps_others = _pydantic.extra(model) == "allow"
+
+    def read(self, value: Any) -> Any:
         if not isinstance(value, dict):
-            raise _wrong(value, model.__name__)
+            raise _wrong(value, self._model.__name__)
 
-        known = readers()
-        found = {}
-        for stored_name, it in value.items():
-            if stored_name in known:
-                name, item = known[stored_name]
-                try:
-                    found[name] = item(it)
-                except _Mismatch:
-                    found[name] = it  # A validator of the model may accept it.
-            elif keeps_others and stored_name not in OWN_FIELDS:
-                found[stored_name] = it
-
+        *first, last = self._inputs
+        for way in first:
+            try:
+                return self._validated(value, way)
+            except Exception:
+                continue
         try:
-            return model.model_validate(found)
+            return self._validated(value, last)
         except ValueError as error:
-            first = typing.cast(Any, error).errors()[0]
-            problem = "is missing" if first["type"] == "missing" else f"is invalid: {first['msg']}"
-            raise _Mismatch(problem, *first["loc"]) from error
+            raise _invalid(typing.cast(Any, error).errors()[0]) from error
 
-    return read
+    def check(self, document: dict[str, Any], names: Collection[str]) -> None:
+        """Raises if one of these fields is invalid in every way to pass the document."""
+        given = {*names, *(self._renamed.get(name) for name in names)}
+        mismatch = None
+        for way in self._inputs:
+            try:
+                self._validated(document, way)
+                return
+            except ValueError as error:
+                errors = typing.cast(Any, error).errors()
+                own = [it for it in errors if it["loc"] and it["loc"][0] in given]
+                if not own:
+                    return
+                mismatch = _invalid(own[0])
+            except Exception as error:
+                mismatch = mismatch or _Mismatch(f"is refused by a validator: {error!r}")
+        if mismatch:
+            raise mismatch
+
+    def _validated(self, document: dict[str, Any], way: _Input) -> Any:
+        found = _copy(document) if self._may_change_input else document.copy()
+        for name in way.hidden:
+            found.pop(name, None)
+        for name, convert in way.converted.items():
+            # A validator of the model may accept what does not fit.
+            with contextlib.suppress(_Mismatch):
+                if name in found:
+                    found[name] = convert(found[name])
+        if self._renamed:
+            found |= {to: found.pop(name) for name, to in self._renamed.items() if name in found}
+
+        record = way.validate(found)
+        if self._keeps_others:
+            for name in OWN_FIELDS.intersection(record.__pydantic_extra__):
+                del record.__pydantic_extra__[name]
+                record.__pydantic_fields_set__.discard(name)
+        return record
+
+    @functools.cached_property
+    def _may_change_input(self) -> bool:
+        return _pydantic.may_change_input(self._model)
+
+    @functools.cached_property
+    def _renamed(self) -> dict[str, str]:
+        return _renamed_fields(self._model)
+
+    @functools.cached_property
+    def _inputs(self) -> list[_Input]:
+        model, known = self._model, fields(self._model).values()
+        every = {it.stored_name: _reader(it.annotation) for it in known}
+        needed = {it.stored_name: every[it.stored_name] for it in known if _is_foreign(it, set())}
+        if is_pydantic(model):
+            validate = construct = model.model_validate
+        else:
+            validate = lambda found: model.__pydantic_validator__.validate_python(found)
+            construct = lambda found: model(**found)
+
+        # The fields of PSDB are no extra fields, but code of the model may use them.
+        declared = {*every, *(place[0] for it in known for place in it.places)}
+        is_ignored = _pydantic.config(model).get("extra") in (None, "ignore")
+        hidden = frozenset() if is_ignored else OWN_FIELDS - declared
+        inputs = [_Input(hidden, needed, validate), _Input(hidden, every, construct)]
+        if hidden and _pydantic.sees_document(model):
+            inputs.insert(0, _Input(frozenset(), needed, validate))
+        return inputs
 
 
-def _input_name(model: Any, name: str) -> str:
-    """The name under which a pydantic model expects a field."""
-    alias = model.model_fields[name].validation_alias
-    if model.model_config.get("validate_by_alias") is False:
-        return name
-    choices = getattr(alias, "choices", [alias])
-    found = next((choice for choice in choices if isinstance(choice, str)), None)
-    by_name = any(map(model.model_config.get, ("validate_by_name", "populate_by_name")))
-    if found is None and alias is not None and not by_name:
-        raise InvalidValue(
-            f"the field {name!r} of {model.__name__} has only an AliasPath, so it could not be "
-            "read again; set validate_by_name=True"
-        )
-    return found or name
+_validation = functools.lru_cache(maxsize=1024)(_Validation)
+
+
+def _invalid(error: dict[str, Any]) -> _Mismatch:
+    problem = "is missing" if error["type"] == "missing" else f"is invalid: {error['msg']}"
+    return _Mismatch(problem, *error["loc"])
+
+
+def _copy(value: Any) -> Any:
+    if type(value) is dict:
+        return {name: _copy(item) for name, item in value.items()}
+    return list(map(_copy, value)) if type(value) is list else value
+
+
+def _renamed_fields(model: Any) -> dict[str, str]:
+    """The stored names that a pydantic model does not look for, each with one that it does."""
+    accepted = {it.stored_name: _pydantic.input_names(model, n) for n, it in fields(model).items()}
+    return {stored: names[0] for stored, names in accepted.items() if stored not in names}
+
+
+def _is_foreign(field: Field, seen: set[object]) -> bool:
+    """Whether a field has a model inside of which pydantic would miss stored fields."""
+    waiting = [field.annotation]
+    # The limit is for an alias that contains itself.
+    for _ in range(1_000):
+        if not waiting:
+            break
+        cls, arguments = parts_of(waiting.pop())
+        waiting += () if cls is typing.Literal else arguments
+        if not is_model(cls) or cls in seen:
+            continue
+        seen.add(cls)
+        if is_validated(cls) and _renamed_fields(cls):
+            return True
+        if is_dataclass(cls) and not all(it.init for it in dataclasses.fields(cls)):
+            return True
+        if any(_is_foreign(it, seen) for it in fields(cls).values()):
+            return True
+    return False

@@ -1,7 +1,7 @@
 """Turns the names that a model has in Python into the stored ones, in paths and in patches.
 
-A name that is already the stored one of a field stays. One that the model lacks stays too, with a
-`FieldWarning`.
+A name that is already the stored one of a field stays. One that the model lacks stays too: the
+path of a query then has a `FieldWarning`, and `check_names` refuses a patch.
 """
 
 from __future__ import annotations
@@ -12,14 +12,19 @@ import typing
 from collections.abc import Iterator, Mapping, Set
 from typing import Any, NamedTuple
 
-from ._errors import FieldWarning
-from ._models import fields, is_model, parts_of
+from ._errors import FieldWarning, InvalidValue
+from ._models import NO_DEFAULT, fields, is_model, parts_of
 from ._native import path_names, path_texts
-from ._values import OWN_FIELDS, is_pydantic
+from ._native import stored as stored_form
+from ._pydantic import extra
+from ._values import OWN_FIELDS
 from ._warnings import warn
 
 #: For each layout: by name its stored name and the number of its layout, and the number for others.
 Table = list[tuple[dict[str, tuple[str, int | None]], int | None]]
+
+#: Stands for all values.
+ANY_VALUE = object()
 
 
 class Layout(NamedTuple):
@@ -37,10 +42,14 @@ class Layout(NamedTuple):
         if found := self.known.get(name):
             return found
         if warns and self.closed and name not in OWN_FIELDS:
-            meant = difflib.get_close_matches(name, self.known, 1)
-            hint = f"; did you mean {meant[0]!r}?" if meant else ""
-            warn(f"{self.closed} has no field {name!r}{hint}", FieldWarning)
+            warn(self.lacks(name), FieldWarning)
         return name, self.others
+
+    def lacks(self, name: str) -> str:
+        """The message for a name that it does not have."""
+        meant = difflib.get_close_matches(name, self.known, 1)
+        hint = f"; did you mean {self.known[meant[0]][0]!r}?" if meant else ""
+        return f"{self.closed} has no field {name!r}{hint}"
 
 
 def layout(annotation: Any) -> Layout | None:
@@ -72,18 +81,56 @@ def stored_path(model: Any, path: str, warns: bool = True) -> str:
     return path if found == names else path_texts(found)[0]
 
 
-def with_stored_names(value: Any, annotation: Any, warns: bool = True) -> Any:
+def with_stored_names(value: Any, annotation: Any) -> Any:
     """Returns a value whose dicts have the stored names, at any depth."""
     inside = layout(annotation) if isinstance(value, Mapping | list | tuple) else None
     if inside is None:
         return value
     if not isinstance(value, Mapping):
-        return [with_stored_names(item, annotation, warns) for item in value]
+        return [with_stored_names(item, annotation) for item in value]
 
     found = {}
     for name, item in value.items():
-        name, inner = inside.field(name, warns) if isinstance(name, str) else (name, None)
-        found[name] = with_stored_names(item, inner, warns)
+        name, inner = inside.field(name, False) if isinstance(name, str) else (name, None)
+        found[name] = with_stored_names(item, inner)
+    return found
+
+
+def check_names(value: Any, annotation: Any, old: Any = None) -> None:
+    """Refuses a name that is not a stored one of the model, at any depth, unless `old` has it."""
+    inside = layout(annotation) if isinstance(value, Mapping | list | tuple) else None
+    if inside is None:
+        return
+    if not isinstance(value, Mapping):
+        # An item may have moved.
+        before = [it for it in old if isinstance(it, dict)] if isinstance(old, list) else []
+        merged = {name: it for item in before for name, it in item.items()}
+        for item in value:
+            if item not in before:
+                check_names(item, annotation, merged)
+        return
+
+    old = old if isinstance(old, dict) else {}
+    for name, item in value.items():
+        kept, inner = inside.known.get(name, (None, inside.others))
+        is_kept = name in old and old[name] == item
+        if kept != name and inside.closed and name not in OWN_FIELDS and not is_kept:
+            raise InvalidValue(inside.lacks(str(name)))
+        check_names(item, inner, old.get(name))
+
+
+def unseen_values(annotation: Any, names: list[str]) -> list[object]:
+    """What a model may read at a path of stored names in a document that has nothing there."""
+    found: list[object] = []
+    models = [cls for cls, _ in _objects(annotation, 0) if is_model(cls)]
+    for field in (it for model in models for it in fields(model).values()):
+        if field.stored_name != names[0] or field.stored_name in OWN_FIELDS:
+            continue
+        value = None if field.default is NO_DEFAULT else stored_form(field.default)
+        for name in names[1:]:
+            value = value.get(name) if isinstance(value, dict) else None
+        found += [ANY_VALUE] * bool(field.places) + [value] * (value is not None)
+        found += unseen_values(field.annotation, names[1:]) if names[1:] else []
     return found
 
 
@@ -120,7 +167,7 @@ def _layout(annotation: Any) -> Layout | None:
             known = {name: (it.stored_name, it.annotation) for name, it in own} | known
             known |= {it.stored_name: (it.stored_name, it.annotation) for _, it in own}
             models.append(cls.__name__)
-            is_open |= is_pydantic(cls) and cls.model_config.get("extra") == "allow"
+            is_open |= extra(cls) == "allow"
         else:
             others, is_open = arguments[1] if len(arguments) == 2 else others, True
     if not models and others is None:

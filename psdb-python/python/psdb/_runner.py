@@ -5,12 +5,14 @@ ends with `return self._run(call, decode)`. The annotations are those of blockin
 `psdb.aio`, `scripts/regenerate-python-stub` writes them again with `async`.
 """
 
-from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from collections.abc import Callable, Generator
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ._native import Call
 
 R = TypeVar("R")
+#: Work of several requests. It yields each call, and gets its result or its exception.
+Steps: TypeAlias = Generator[Call, Any, R]
 
 
 def same(result: Any) -> Any:
@@ -33,29 +35,37 @@ def wait(call: Call, decode: Callable[[Any], R] = same, /) -> R:
     return decode(call.wait())
 
 
-def run_or_else(
-    run: Runner,
-    call: Call,
-    error: type[Exception],
-    other: Callable[[], Call],
-    decode: Callable[[Any], R],
-) -> R:
-    """Runs a call, and after this error the other one."""
-
-    async def later(run: Any) -> Any:
-        try:
-            return await run(call, decode)
-        except error:
-            pass
-        return await run(other(), decode)
-
+def run_steps(run: Runner, steps: Steps[Any], decode: Callable[[Any], R]) -> R:
+    """Runs the calls of a generator one after the other, and decodes what it returns."""
     if run is not wait:
-        return later(run)  # type: ignore[return-value]
+        return _run_steps_later(run, steps, decode)  # type: ignore[return-value]
     try:
-        return wait(call, decode)
-    except error:
-        pass
-    return wait(other(), decode)
+        call = next(steps)
+        while True:
+            try:
+                result = call.wait()
+            except Exception as error:
+                call = steps.throw(error)
+            else:
+                call = steps.send(result)
+    except StopIteration as end:
+        result = end.value
+    return decode(result)
+
+
+async def _run_steps_later(run: Any, steps: Steps[Any], decode: Callable[[Any], R]) -> R:
+    try:
+        call = next(steps)
+        while True:
+            try:
+                result = await run(call)
+            except Exception as error:
+                call = steps.throw(error)
+            else:
+                call = steps.send(result)
+    except StopIteration as end:
+        result = end.value
+    return decode(result)
 
 
 def need_blocking(run: Runner, instead: str) -> None:

@@ -13,6 +13,7 @@ and on the truth of those that decide an `and`, an `or` or an `if`.
 
 from __future__ import annotations
 
+import ast
 import functools
 import operator
 from collections.abc import Callable, Container, Iterator
@@ -20,14 +21,16 @@ from types import FunctionType
 from typing import Any, TypeAlias
 
 from .._errors import InvalidQuery
-from .._names import alias_table, layout
+from .._model_checks import check_patch_alone, check_patch_names
+from .._names import alias_table, layout, with_stored_names
 from .._native import known_text, path_names, path_texts
 from .fields import model_of, warn_of_unknown
 from .parameters import sent_text
-from .patches import renaming
+from .patch_values import known_values
+from .patches import renaming, skeleton
 from .refusal import Refusal
 from .shapes import UNKNOWN, Row, Shape, Unknown, as_row, of_annotation
-from .text import Text
+from .text import Text, WithDefaults
 from .translation import Translation, is_function
 from .writer import PathWriter, Purpose, argument_shape
 
@@ -35,9 +38,11 @@ __all__ = [
     "Argument",
     "Purpose",
     "item_in",
+    "keeping_defaults",
     "other_names",
     "read_path",
     "translate",
+    "translate_patch",
     "translate_step",
     "with_field",
 ]
@@ -76,15 +81,53 @@ def translate_step(
         function = function if is_function(function) else _as_lambda(function)
     elif not taken and (known := known_text(function, model, purpose)):
         return known.step()
+    text, values = _applied(function, model, purpose, lasting)
+    return text.bound(values, taken), text.result
+
+
+def translate_patch(
+    function: Any, model: type, taken: Container[str]
+) -> tuple[str, dict[str, object], list[str] | None]:
+    """As `translate`, for a patch. Refuses the names and known values that do not fit the model.
+
+    Also returns the names that it sets, if none of its values needs a further check.
+    """
+    if not is_function(function):
+        return *translate(function, model, taken, "patch"), None
+    text, values = _applied(function, model, "patch", False)
+    split = Translation.of(function).split
+    check_patch_names(model, with_stored_names(skeleton(split.body, values), model))
+    known = known_values(split, values, model)
+    names = None if known is None else [*check_patch_alone(model, known[0]), *known[1]]
+    return *text.bound(values, taken), names
+
+
+def keeping_defaults(text: str) -> str:
+    """The lambda of a unique index. One that only reads a field would lose its default."""
+    if not isinstance(text, WithDefaults):
+        return text
+    head, body = text.split(": ", 1)
+    node, has_default = ast.parse(body, mode="eval").body, False
+    while isinstance(node, ast.Call | ast.Attribute | ast.Subscript):
+        if isinstance(node, ast.Call):
+            if getattr(node.func, "attr", None) != "get":
+                return text
+            has_default |= any(ast.unparse(it) != "None" for it in node.args[1:])
+        node = node.func if isinstance(node, ast.Call) else node.value
+    return f"{head}: [{body}][0]" if has_default and isinstance(node, ast.Name) else text
+
+
+def _applied(
+    function: Any, model: Argument, purpose: Purpose, lasting: bool
+) -> tuple[Text, tuple[object, ...]]:
     try:
-        text, values = Translation.of(function).apply(function, model, purpose, lasting)
+        return Translation.of(function).apply(function, model, purpose, lasting)
     except (Refusal, RecursionError) as cause:
         is_deep = isinstance(cause, RecursionError)
         reason = "the lambda or a value is nested too deeply, or has a cycle" if is_deep else cause
         code = function.__code__
         place = f"{code.co_filename}, line {code.co_firstlineno}"
         raise InvalidQuery(f"{reason} ({place})") from cause.__cause__
-    return text.bound(values, taken), text.result
 
 
 def read_path(

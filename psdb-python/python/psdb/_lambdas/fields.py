@@ -54,6 +54,13 @@ class FieldReader:
             else:
                 parent = term.text if term is self._document else f"({term.text} or {{}})"
                 text = f"{parent}.get({key!r})"
+            if field and field.places:
+                is_given = default is not None and default is not NO_DEFAULT
+                text = _first_of(
+                    term.text, field, self._constant(name, default if is_given else None)
+                )
+                if term is not self._document:
+                    text = f"(None if {term.text} is None else {text})"
             shape = self._shape_of(field, is_own) if field else added_field(term.shape, name)
             term = Term(text, (shape or UNKNOWN)._replace(may_be_none=True))
         self.has_defaults |= bool(field and not field.is_required)
@@ -82,6 +89,11 @@ class FieldReader:
         if field.default is not NO_DEFAULT and not is_own:
             self.has_defaults = True
             text = f"{owner.text}.get({key!r}, {self._constant(name, field.default)})"
+        if field.places:
+            self.has_defaults = True
+            has_default = field.default is not NO_DEFAULT
+            missing = self._constant(name, field.default) if has_default else text
+            text = _first_of(owner.text, field, missing)
         return Term(text, self._shape_of(field, is_own), is_own_time=self._is_own_time(owner, key))
 
     def _shape_of(self, field: Field, is_own: bool) -> Shape:
@@ -92,6 +104,22 @@ class FieldReader:
 
     def _is_own_time(self, owner: Term, name: object) -> bool:
         return owner is self._document and name in OWN_TIMES
+
+
+def _first_of(owner: str, field: Field, missing: str) -> str:
+    """The text that reads a field from the first of its places that an object has."""
+    choices = []
+    for place in field.places:
+        value, tests = owner, []
+        for step in place:
+            if isinstance(step, int):
+                least = step + 1 if step >= 0 else -step
+                tests.append(f"type({value}) is list and len({value}) >= {least}")
+            else:
+                tests += [f"type({value}) is dict"] * (value != owner) + [f"{step!r} in {value}"]
+            value = f"{value}[{step!r}]"
+        choices.append(f"{value} if {' and '.join(tests)} else ")
+    return f"({''.join(choices)}{missing})"
 
 
 def added_field(shape: Shape, name: object) -> Shape | None:
@@ -116,7 +144,7 @@ def field_of(shape: Shape, name: str, by_attribute: bool = False) -> Field | Non
     """The field with this stored name or this name in Python, or only with the latter."""
     if shape.kind is Either:
         found = [it for part in shape.parts if (it := field_of(part, name, by_attribute))]
-        if len({it.stored_name for it in found}) > 1:
+        if len({(it.stored_name, it.places) for it in found}) > 1:
             raise Refusal(f"the models of this union store {name!r} under different names")
         annotation: Any = found[0].annotation if found else None
         if any(

@@ -10,8 +10,7 @@ from collections.abc import Sequence
 from types import FunctionType, MethodType
 from typing import Any
 
-from .._names import with_stored_names
-from . import known_texts, outside, patches, source
+from . import known_texts, outside, source
 from .outside import Checks, Outside, Signature
 from .refusal import Refusal, foreign_call
 from .shapes import Helper, Helpers, Raised, Row, Shape, is_own_method, key_of, name_in_psdb
@@ -71,17 +70,14 @@ class Translation:
 
         shapes = key_of(values[0]) if len(values) == 1 else tuple(map(key_of, values))
         key = (argument, purpose, shapes)
-        checks_names = argument and purpose == "patch"
         text = self._texts.get(key)
         if text is None:
             text = self._write(argument, purpose, values)
             if len(self._texts) >= _MAX_TEXTS:
                 self._texts.clear()
             self._texts[key] = text
-            if type(function) is FunctionType and not checks_names:
+            if type(function) is FunctionType:
                 known_texts.note(text, self._code, self.split, values, argument, purpose)
-        if checks_names:
-            with_stored_names(patches.skeleton(self.split.body, values), argument)
         return text, values
 
     def _collect(

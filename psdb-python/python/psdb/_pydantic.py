@@ -1,0 +1,121 @@
+"""What the definition of a pydantic model says: where it looks for fields, and what code it runs.
+
+A model here is also a dataclass of pydantic. This module does not import pydantic.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Iterator, Mapping
+from typing import Any, TypeAlias
+
+from ._errors import InvalidValue
+from ._values import is_dataclass, is_pydantic
+
+#: The names and positions that lead to a value. The first is the name of a field.
+Place: TypeAlias = tuple[str | int, ...]
+
+_EARLY_FUNCTIONS = ("function-before", "function-wrap", "function-plain")
+
+
+def is_validated(cls: Any) -> bool:
+    """Whether pydantic builds the instances of `cls`, with all their fields."""
+    if is_dataclass(cls) and "__pydantic_fields__" in vars(cls):
+        return all(it.init for it in dataclasses.fields(cls))
+    return is_pydantic(cls)
+
+
+def field_info(model: Any, name: str) -> Any:
+    """The `FieldInfo` of a field."""
+    return (model.model_fields if is_pydantic(model) else model.__pydantic_fields__)[name]
+
+
+def config(model: Any) -> Mapping[str, Any]:
+    """The configuration of a model. Other classes have an empty one."""
+    found = model.model_config if is_pydantic(model) else getattr(model, "__pydantic_config__", {})
+    return found if is_validated(model) else {}
+
+
+def extra(model: Any) -> str:
+    """What becomes of a field that a model lacks: "ignore", "allow" or "forbid"."""
+    found: str = config(model).get("extra") or "ignore"
+    # What a dataclass allows is not stored again.
+    return "ignore" if found == "allow" and not is_pydantic(model) else found
+
+
+def aliases(model: Any, name: str) -> list[Place]:
+    """Where a model looks for a field before it tries its name, in that order."""
+    alias = field_info(model, name).validation_alias
+    if alias is None or config(model).get("validate_by_alias") is False:
+        return []
+    choices = getattr(alias, "choices", [alias])
+    return [(it,) if isinstance(it, str) else tuple(it.path) for it in choices]
+
+
+def input_names(model: Any, name: str) -> list[str]:
+    """The names under which a model accepts a field, in the order in which it tries them."""
+    places = aliases(model, name)
+    names = [str(place[0]) for place in places if len(place) == 1]
+    if not places or any(map(config(model).get, ("validate_by_name", "populate_by_name"))):
+        names.append(name)
+    if not names:
+        raise InvalidValue(
+            f"the field {name!r} of {model.__name__} has only an AliasPath, so it could not be "
+            "read again; set validate_by_name=True"
+        )
+    return names
+
+
+@functools.lru_cache(maxsize=1024)
+def sees_document(model: Any) -> bool:
+    """Whether code of a model gets the stored document, so that it can use any field."""
+    if not is_validated(model):
+        return False
+    code = model.__pydantic_decorators__
+    validators = [*code.model_validators.values(), *code.root_validators.values()]
+    has_init = getattr(model, "__pydantic_custom_init__", False)
+    return has_init or any(it.info.mode != "after" for it in validators)
+
+
+def relates_fields(model: Any) -> bool:
+    """Whether code of a model gets several fields, so that one may decide about another."""
+    code = model.__pydantic_decorators__
+    if code.model_validators or code.root_validators or code.validators or sees_document(model):
+        return True
+    if getattr(model, "__pydantic_post_init__", None):
+        return True
+    return any(
+        it.get("type") == "with-info" and not _is_of_pydantic(it.get("function"))
+        for it in _schemas(model.__pydantic_core_schema__)
+    )
+
+
+def may_change_input(model: Any) -> bool:
+    """Whether a validator gets stored lists or dicts, at any depth."""
+    schemas = _schemas(model.__pydantic_core_schema__)
+    return any(it.get("type") in _EARLY_FUNCTIONS or it.get("custom_init") for it in schemas)
+
+
+def checks_only_type(model: Any, name: str) -> bool:
+    """Whether a field has no constraint and no validator besides those of its annotation."""
+    validators = model.__pydantic_decorators__.field_validators.values()
+    return not (
+        field_info(model, name).metadata
+        or any(name in it.info.fields or "*" in it.info.fields for it in validators)
+        or any(option.startswith("str_") for option in config(model))
+    )
+
+
+def _is_of_pydantic(function: object) -> bool:
+    return str(getattr(function, "__module__", "")).startswith("pydantic.")
+
+
+def _schemas(part: object) -> Iterator[dict[str, Any]]:
+    if isinstance(part, dict):
+        yield part
+        for inner in part.values():
+            yield from _schemas(inner)
+    elif isinstance(part, list | tuple):
+        for inner in part:
+            yield from _schemas(inner)

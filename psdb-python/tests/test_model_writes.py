@@ -1,0 +1,428 @@
+"""Proves that a model reads what pydantic reads, and that no write through it loses a field."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime
+from typing import Annotated, Any, NotRequired, TypedDict
+
+import psdb
+import psdb.aio
+import pydantic
+import pytest
+from pydantic import AliasChoices, AliasPath, BaseModel, Field, field_validator, model_validator
+
+
+class TextFirst(BaseModel):
+    text: str = Field("", validation_alias=AliasChoices("text", "body"))
+    views: int = 0
+
+
+class BodyFirst(BaseModel):
+    text: str = Field("", validation_alias=AliasChoices("body", "text"))
+    views: int = 0
+
+
+class OnlyBody(BaseModel):
+    text: str = Field("", validation_alias="body")
+    views: int = 0
+
+
+class Upgraded(BaseModel):
+    text: str = ""
+    views: int = 0
+
+    @model_validator(mode="before")
+    @classmethod
+    def upgrade(cls, stored):
+        if "body" in stored:
+            stored["text"] = stored.pop("body")
+        return stored
+
+
+class Wrapped(BaseModel):
+    text: str
+    views: int = 0
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def upgrade(cls, stored, handler):
+        return handler({"text": stored.get("body"), **stored})
+
+
+@pydantic.dataclasses.dataclass
+class Record:
+    text: str = Field("", validation_alias=AliasChoices("text", "body"))
+    views: int = 0
+
+
+@dataclass
+class Plain:
+    text: str
+    views: int = 0
+    tags: list[str] = field(default_factory=list)
+
+
+class Simple(BaseModel):
+    text: str
+    views: int = 0
+
+
+class Typed(TypedDict):
+    text: str
+    views: NotRequired[int]
+
+
+class Span(BaseModel):
+    start: int = Field(ge=0)
+    end: int
+
+    @model_validator(mode="after")
+    def is_ordered(self):
+        assert self.start <= self.end, "it ends too early"
+        return self
+
+
+RENAMING = [TextFirst, BodyFirst, OnlyBody, Upgraded, Wrapped, Record]
+
+
+@pytest.fixture
+def raw(psdb_client):
+    return psdb_client.create("notes")
+
+
+def body(raw, id="a"):
+    return {name: it for name, it in raw.get(id).items() if name[0] != "_"}
+
+
+@pytest.mark.parametrize("model", RENAMING)
+def test_a_renamed_field_is_read_and_moves_with_a_replacement(raw, model):
+    raw.insert({"_id": "a", "body": "old", "iban": "XX00"})
+    notes = raw.with_model(model)
+    note = notes.get("a")
+    assert note == pydantic.TypeAdapter(model).validate_python(raw.get("a")) and note.text == "old"
+    note.text = "new"
+    assert notes.replace("a", note, returning="new") == note
+    assert body(raw) == {"text": "new", "views": 0, "iban": "XX00"}
+
+
+def test_validators_get_the_document_as_it_is_stored(raw):
+    class Home(BaseModel):
+        city: str
+
+    class Person(BaseModel, extra="forbid"):
+        key: str
+        born: date
+        home: Home
+        code: str
+
+        @model_validator(mode="before")
+        @classmethod
+        def flatten(cls, stored):
+            kept = {name: it for name, it in stored.items() if name[0] != "_"}
+            return {**kept, "key": stored["_id"], "code": stored["home"].pop("zip")}
+
+        @field_validator("born", mode="before")
+        @classmethod
+        def year_only(cls, text):
+            return f"{text[:4]}-01-01"
+
+    raw.insert({"_id": "a", "born": date(1990, 5, 6), "home": {"city": "Oslo", "zip": "01"}})
+    read = raw.with_model(Person).get("a")
+    assert read == Person.model_validate(raw.get("a"))
+    assert (read.key, read.born, read.code) == ("a", date(1990, 1, 1), "01")
+
+
+@pytest.mark.parametrize("model", [Plain, Simple, Typed, TextFirst, Upgraded])
+def test_every_replacement_keeps_the_fields_that_the_model_lacks(psdb_client, raw, model):
+    others = {"iban": "XX00", "a.b": {"c": 1}}
+    raw.insert({"_id": "a", "text": "0", "views": 7, **others})
+    notes = raw.with_model(model)
+
+    def in_transaction(text):
+        psdb_client.run_transaction(lambda tx: notes.within(tx).replace("a", model(text=text)))
+
+    def twice_with_a_key(text):
+        notes.with_key("k").replace("a", model(text=text))
+        version = raw.get("a")["_version"]
+        notes.with_key("k", retry=True).replace("a", model(text=text))
+        assert raw.get("a")["_version"] == version
+
+    writes = [
+        lambda text: notes.replace("a", model(text=text)),
+        lambda text: notes.replace("a", model(text=text), upsert=True),
+        lambda text: notes.stale_ok(60).replace("a", {"text": text}),
+        lambda text: notes.replace("a", lambda n: {"text": text}),
+        lambda text: notes.replace("a", "lambda n: {'text': t} # all", parameters={"t": text}),
+        in_transaction,
+        twice_with_a_key,
+    ]
+    for number, write in enumerate(writes):
+        raw.update("a", {"views": 7})
+        write(str(number))
+        found = body(raw)
+        assert not found.pop("views", 0) and not found.pop("tags", [])
+        assert found == {"text": str(number), **others}
+
+    with pytest.raises(psdb.NotFound):
+        notes.replace("b", model(text="b"))
+    notes.replace("b", model(text="b"), upsert=True)
+    notes.replace("c", lambda n: {"text": "c"}, upsert=True)
+    assert (raw.get("b")["text"], raw.get("c")["text"]) == ("b", "c")
+    with pytest.raises(psdb.VersionConflict):
+        notes.replace("b", model(text="x"), if_version=9)
+    with pytest.raises(psdb.VersionConflict):
+        notes.replace("b", model(text="x"), if_created_at=datetime(2020, 1, 1, tzinfo=UTC))
+
+
+def test_a_field_that_is_added_during_a_replacement_stays(raw):
+    meanwhile = []
+
+    class Interrupted(Upgraded):
+        @model_validator(mode="after")
+        def interrupt(self):
+            while meanwhile:
+                raw.update("a", meanwhile.pop())
+            return self
+
+    raw.insert({"_id": "a", "text": "old"})
+    note = Interrupted(text="new")
+    meanwhile.append({"iban": "XX00", "body": "of an old program"})
+    raw.with_model(Interrupted).replace("a", note)
+    assert body(raw) == {"text": "new", "views": 0, "iban": "XX00"}
+
+
+def test_asyncio_has_the_same_writes():
+    async def check():
+        async with await psdb.aio.memory() as client:
+            raw = await client.create("notes")
+            notes = raw.with_model(Upgraded)
+            await raw.insert({"_id": "a", "body": "old", "iban": "XX00"})
+            await notes.replace("a", await notes.get("a"))
+            with pytest.raises(psdb.InvalidValue, match="views"):
+                await notes.update_many(lambda n: True, lambda n: {"views": n.text})
+            with pytest.raises(psdb.VersionConflict):
+                await notes.replace("a", Upgraded(), if_version=1)
+            return await raw.find_one()
+
+    found = asyncio.run(check())
+    assert (found["text"], found["iban"], found["views"]) == ("old", "XX00", 0)
+    assert "body" not in found
+
+
+def test_only_what_was_read_as_a_whole_is_removed(raw):
+    class Inner(BaseModel, validate_by_name=True):
+        text: str = Field(validation_alias=AliasChoices("text", AliasPath("meta", "body")))
+
+    class Random(BaseModel):
+        text: str
+        token: str
+
+        @model_validator(mode="before")
+        @classmethod
+        def fill(cls, stored):
+            return {"token": uuid.uuid4().hex, "text": stored["meta"]["body"], **stored}
+
+    meta = {"body": "old", "author": "Ada"}
+    for id, model in (("a", Inner), ("b", Random)):
+        raw.insert({"_id": id, "meta": meta, "iban": "XX00"})
+        notes = raw.with_model(model)
+        assert notes.get(id).text == "old"
+        notes.replace(id, notes.get(id))
+        assert (raw.get(id)["meta"], raw.get(id)["iban"]) == (meta, "XX00")
+
+    raw.insert({"_id": "c", "text": "new", "body": "not read"})
+    raw.with_model(TextFirst).replace("c", TextFirst(text="newer"))
+    assert body(raw, "c") == {"text": "newer", "views": 0, "body": "not read"}
+
+
+def test_extra_fields_are_replaced_or_forbidden_as_the_model_says(raw):
+    class Open(BaseModel, extra="allow"):
+        text: str
+
+    class Closed(BaseModel, extra="forbid"):
+        text: str
+        schema_url: str = Field("", alias="$schema")
+
+    raw.insert({"_id": "a", "text": "old", "one": 1, "two": 2})
+    note = raw.with_model(Open).get("a")
+    assert note == Open(text="old", one=1, two=2)
+    del note.one
+    raw.with_model(Open).replace("a", note)
+    with pytest.raises(psdb.InvalidValue, match=r"fields \['two'\].* unset"):
+        raw.with_model(Closed).replace("a", Closed(text="new"))
+    assert body(raw) == {"text": "old", "two": 2}
+
+    raw.with_model(Closed).update("a", unset=["two"])
+    raw.with_model(Closed).replace("a", Closed(text="new"))
+    assert body(raw) == {"text": "new", "$schema": ""}
+
+
+def test_a_replacement_that_would_be_read_as_another_object_is_refused(raw):
+    class Doubled(BaseModel):
+        n: Annotated[int, pydantic.AfterValidator(lambda n: n * 2)]
+
+    class Cat(BaseModel):
+        name: str
+
+    class Dog(BaseModel):
+        name: str
+
+    home = pydantic.create_model("Home", pets=list[Cat | Dog], notes=(dict[str, Any], {}))
+    raw.insert({"_id": "a", "n": 1})
+    with pytest.raises(psdb.InvalidValue, match="'n' would be read as another value"):
+        raw.with_model(Doubled).replace("a", Doubled(n=1))
+    with pytest.raises(psdb.InvalidValue, match="'pets.0' would be read"):
+        raw.with_model(home).replace("a", home(pets=[Dog(name="Rex")]))
+    assert body(raw) == {"n": 1}
+    raw.with_model(home).replace("a", home(pets=[], notes={"at": (date(2020, 1, 2),)}))
+    assert body(raw) == {"n": 1, "pets": [], "notes": {"at": ["2020-01-02"]}}
+
+
+@pytest.mark.parametrize("model", [Plain, Simple, Upgraded, Record])
+@pytest.mark.parametrize(
+    ("patch", "message"),
+    [
+        ({"veiws": 1}, "no field 'veiws'; did you mean 'views'"),
+        ({"views": "many"}, "'views'"),
+        ({"text": None}, "'text'"),
+        (lambda n: {"veiws": n.views}, "no field 'veiws'"),
+        (lambda n: {n.text: 1}, "no field 'old'"),
+        (lambda n: {"views": "many"}, "'views'"),
+        (lambda n: {"views": n.views / 2}, "'views'"),
+        (lambda n: {"views": n.views + 1, "text": n.views}, "'text'"),
+        ("lambda n: {'views': [n['views']]}", "'views'"),
+        ("lambda n: {**n, 'veiws': 1}", "no field 'veiws'"),
+    ],
+)
+def test_a_patch_that_does_not_fit_is_refused_by_every_call(raw, model, patch, message):
+    raw.create_index("text", unique=True)
+    raw.insert({"_id": "a", "text": "old", "views": 3, "iban": "XX00"})
+    notes = raw.with_model(model)
+    calls = [
+        lambda: notes.update("a", patch),
+        lambda: notes.update_many(lambda n: n.views > 0, patch),
+        lambda: notes.find_and_update(None, patch),
+    ]
+    if isinstance(patch, dict) and "text" not in patch and model is not Record:
+        calls.append(lambda: notes.upsert_by("text", {"text": "old", **patch}))
+    for call in calls:
+        with pytest.raises(psdb.InvalidValue, match=f"nothing is stored.*{message}") as raised:
+            call()
+        assert raised.value.outcome == "not_applied"
+    assert raw.get("a")["_version"] == 1
+
+
+def test_a_patch_that_fits_is_applied_and_unset_takes_any_name(raw):
+    raw.insert({"_id": "a", "text": "old", "views": "unreadable", "iban": "XX00", "fax": 1})
+    notes, tag = raw.with_model(Plain), "new"
+    notes.update("a", {"views": 4}, unset=["fax"])
+    notes.update("a", lambda n: {"views": n.views + 1, "tags": [*n.tags, tag]})
+    notes.update("a", "lambda n: {**n, 'text': n['text'].upper()}")
+    assert notes.update_many(lambda n: n.text != tag, lambda n: {"views": len(tag + n.text)}) == 1
+    assert body(raw) == {"text": "OLD", "views": 6, "iban": "XX00", "tags": ["new"]}
+    with pytest.raises(psdb.InvalidValue, match="'tags.0'"):
+        notes.update("a", lambda n: {"tags": n.tags + [1]})
+    with pytest.raises(psdb.LambdaRaised):
+        notes.update("a", lambda n: {"views": int(n.text)})
+    with pytest.raises(psdb.InvalidValue, match="'text' is missing"):
+        notes.update("b", {"views": 1}, upsert=True)
+    notes.update("a", unset=["text"])
+    assert "text" not in raw.get("a") and "b" not in raw
+
+
+def test_a_patch_is_checked_with_the_rest_of_its_document(raw):
+    spans = raw.with_model(Span)
+    spans.insert_many(
+        {"_id": f"{n:04}", "start": 0, "end": 9 if n < 2999 else 1} for n in range(3000)
+    )
+    with pytest.raises(psdb.InvalidValue, match="'2999'.* ends too early"):
+        spans.update_many(lambda s: True, {"start": 5})
+    assert spans.count(lambda s: s.start == 5) == 0
+
+    def take(_):
+        try:
+            return spans.update("0000", lambda s: {"end": s.end - 1}, returning="new").end
+        except psdb.InvalidValue:
+            return -1
+
+    with ThreadPoolExecutor(4) as threads:
+        assert sorted(threads.map(take, range(12))) == [-1, -1, -1, *range(9)]
+
+
+@pytest.mark.parametrize("model", [BodyFirst, Upgraded])
+def test_a_patch_that_an_old_field_would_hide_is_refused(raw, model):
+    raw.create_index("views", unique=True)
+    raw.insert({"_id": "a", "body": "old", "views": 1})
+    notes = raw.with_model(model)
+    for call in [
+        lambda: notes.update("a", {"text": "new"}),
+        lambda: notes.update_many(lambda n: True, lambda n: {"text": n.text + "!"}),
+        lambda: notes.upsert_by("views", model(text="new", views=1)),
+    ]:
+        with pytest.raises(psdb.InvalidValue, match="reads 'text' .* from its field 'body'"):
+            call()
+    with pytest.raises(psdb.InvalidArgument, match="without an idempotency key"):
+        notes.with_key("k").replace("a", model(text="new"))
+    notes.update("a", {"views": 2})
+    assert notes.update("a", {"text": "new"}, unset=["body"], returning="new").text == "new"
+
+
+@pytest.mark.parametrize("model", [TextFirst, BodyFirst, OnlyBody, Record])
+def test_queries_read_a_field_under_all_its_names(raw, model):
+    given = [{"body": "b"}, {"text": "a"}, {"text": "c", "body": "d"}, {}]
+    raw.insert_many({"_id": str(at), **it} for at, it in enumerate(given))
+    notes = raw.with_model(model)
+    texts = [it.text for it in notes]
+    assert texts == ["b", "a", "d" if model is BodyFirst else "c", ""]
+    for _ in range(2):
+        assert [*notes.find(select="text")] == [*notes.find(select=lambda n: n.text)] == texts
+        assert [notes.count(lambda n, text=text: n.text == text) for text in texts] == [1] * 4
+        assert [it.text for it in notes.find(sort="text")] == sorted(texts)
+        notes.create_index("text")
+    assert "scan" not in str(notes.explain(lambda n: n.text == "b"))
+    notes.update("2", unset=["text"])
+    assert notes.get("2").text == ""
+
+
+@dataclass
+class Page:
+    slug: str
+    lang: str = "en"
+    title: str | None = None
+
+
+def test_a_unique_index_sees_a_default_or_is_refused(psdb_client, raw):
+    raw.insert({"_id": "a", "slug": "intro"})
+    pages = raw.with_model(Page)
+    with pytest.raises(psdb.InvalidArgument, match="'lang' would not see .* lambda"):
+        pages.create_index("slug", "lang", unique=True)
+    with pytest.raises(psdb.InvalidArgument, match="would not see"):
+        psdb_client.create("others", model=Page, unique=["lang"])
+    pages.create_index("title", unique=True)
+
+    pages.create_index("slug", lambda p: p.lang, unique=True, name="address")
+    with pytest.raises(psdb.UniqueViolation):
+        pages.insert(Page("intro"))
+    assert pages.upsert_by("address", Page("intro", title="A")) == "a"
+    raw.update("a", unset=["lang"])
+    assert pages.get_by("address", ("intro", "en")) == Page("intro", title="A")
+    with pytest.raises(psdb.Error, match="rule"):
+        pages.set_rule("german", lambda p: p.lang == "de")
+    pages.set_rule("english", lambda p: p.lang == "en")
+
+
+def test_an_index_without_the_default_answers_nothing_about_it(psdb_client, raw):
+    raw.create_index("slug", "lang", unique=True, name="address")
+    raw.insert({"slug": "intro"})
+    with psdb_client.transaction() as tx:
+        for pages in raw.with_model(Page), tx.database("notes", model=Page):
+            with pytest.raises(psdb.InvalidArgument, match="does not see .* 'lang'"):
+                pages.upsert_by("address", Page("intro"))
+            with pytest.raises(psdb.InvalidArgument, match="does not see"):
+                pages.get_by("address", ("intro", "en"))
+            assert pages.get_by("address", ("intro", "de")) is None
+    assert len(raw) == 1
