@@ -12,7 +12,7 @@ import { icon } from "./icons.js";
 import { JsonNumber, print } from "./json.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
-import { filterWarning, source } from "./lambda.js";
+import { source } from "./lambda.js";
 import { loader } from "./loading.js";
 import { emptyState, resultNotices } from "./notices.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
@@ -40,7 +40,7 @@ const ORDERS = { largest: "Largest first", smallest: "Smallest first", key: "By 
  */
 export function chartTab({ name, path, signal, describe }) {
   const group = lambdaInput("Group by", 'd["field"]', describe);
-  const filter = lambdaInput("Filter", "True", describe, filterWarning);
+  const filter = lambdaInput("Filter", "True", describe);
   const of = lambdaInput("Of", 'd["field"]', describe);
   const each = checkbox("Each element of a list");
   const measure = select(MEASURES);

@@ -6,7 +6,7 @@ import { ask } from "./dialog.js";
 import { announceWrite } from "./document-api.js";
 import { h } from "./dom.js";
 import { lambdaInput } from "./lambda-input.js";
-import { filterWarning, source } from "./lambda.js";
+import { source } from "./lambda.js";
 import { notice, toast } from "./notices.js";
 import { AGES, quantity } from "./quantity.js";
 
@@ -20,7 +20,7 @@ import { AGES, quantity } from "./quantity.js";
 export function askRule({ path, describe }, done) {
   const write = writer();
   const name = nameInput();
-  const condition = lambdaInput("Condition", 'd.get("stock", 0) >= 0', describe, filterWarning);
+  const condition = lambdaInput("Condition", 'd.get("stock", 0) >= 0', describe);
   condition.input.required = true;
   const content = [
     labelled("Name", name, "A rule with the same name is replaced."),

@@ -18,9 +18,8 @@ const MAX_COLOURED_LENGTH = 5000;
  * @param {string} label
  * @param {string} placeholder
  * @param {() => Promise<Description>} describe
- * @param {(text: string) => string | undefined} [warning] for a text that is valid, but a mistake
  */
-export function lambdaInput(label, placeholder, describe, warning) {
+export function lambdaInput(label, placeholder, describe) {
   const id = uniqueId();
   const input = h("textarea", {
     id,
@@ -60,7 +59,7 @@ export function lambdaInput(label, placeholder, describe, warning) {
   function paint() {
     prefix.hidden = hasPrefix(input.value);
     fill(copy, coloured(`${input.value} `));
-    fill(problem, warning?.(input.value));
+    fill(problem);
     input.removeAttribute("aria-invalid");
   }
 

@@ -45,16 +45,6 @@ export function operand(text) {
 }
 
 /**
- * Returns advice for a filter in the style of MongoDB. It is valid Python, and always true.
- * @param {string} text
- */
-export function filterWarning(text) {
-  const body = text.replace(/^\s*lambda\s+d\s*:/, "").trim();
-  if (!/^\{[^]+:[^]+\}$/.test(body) || tokens(body).some((it) => it.text === "d")) return undefined;
-  return 'A dictionary matches every document. Write a condition, such as d["year"] == 1979.';
-}
-
-/**
  * Splits any text, also an unfinished lambda.
  * @param {string} text
  */

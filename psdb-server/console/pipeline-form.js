@@ -5,7 +5,6 @@ import { fill, h } from "./dom.js";
 import { sentence } from "./format.js";
 import { icon } from "./icons.js";
 import { lambdaInput } from "./lambda-input.js";
-import { filterWarning } from "./lambda.js";
 import { KINDS, MAX_STEPS } from "./pipeline-steps.js";
 
 /** @import { ApiError } from "./api.js" */
@@ -50,7 +49,7 @@ export function pipelineForm(describe) {
   /** @param {Values} step */
   function card(step) {
     const { title, fields } = KINDS[step.kind];
-    const inputs = fieldControls(fields, step, describe, step.kind === "where");
+    const inputs = fieldControls(fields, step, describe);
     const heading = h("h3");
     const problem = h("div", { class: "lambda-error", role: "alert" });
     const up = iconButton("up", "Move up", () => move(-1, up));
@@ -131,8 +130,8 @@ export function pipelineForm(describe) {
  * @param {Context["describe"]} describe
  * @returns {Omit<Required<Control>, "value"> & { value: () => Values }}
  */
-function fieldControls(fields, values, describe, isFilter = false) {
-  const controls = fields.map((it) => control(it, values[it.name], describe, isFilter));
+function fieldControls(fields, values, describe) {
+  const controls = fields.map((it) => control(it, values[it.name], describe));
   const element = h(
     "div",
     "query-row",
@@ -169,15 +168,14 @@ function fieldControls(fields, values, describe, isFilter = false) {
  * @param {Field} field
  * @param {any} value
  * @param {Context["describe"]} describe
- * @param {boolean} isFilter
  * @returns {Control}
  */
-function control(field, value, describe, isFilter) {
+function control(field, value, describe) {
   const { type, label, example = "", options = {} } = field;
   if (type === "rows") return rowsControl(field, value ?? [], describe);
 
   if (type === "lambda") {
-    const lambda = lambdaInput(label, example, describe, isFilter ? filterWarning : undefined);
+    const lambda = lambdaInput(label, example, describe);
     lambda.set(value);
     return {
       element: lambda.element,

@@ -5,7 +5,7 @@ import { button, checkbox, submitButton } from "./controls.js";
 import { h } from "./dom.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
-import { filterWarning, source } from "./lambda.js";
+import { source } from "./lambda.js";
 import { go, linkWith, route } from "./router.js";
 
 /** @import { Context } from "./database-view.js" */
@@ -28,7 +28,7 @@ export function currentQuery() {
  * @param {() => void} run is called when the URL has another query, and on each submit
  */
 export function queryForm({ describe }, verb, run) {
-  const filter = lambdaInput("Filter", 'd["field"] > 0', describe, filterWarning);
+  const filter = lambdaInput("Filter", 'd["field"] > 0', describe);
   const sort = lambdaInput("Sort by", 'd["_id"]', describe);
   const select = lambdaInput("Select", "d", describe);
   const descending = checkbox("Descending");

@@ -6,7 +6,7 @@ import { fill, h } from "./dom.js";
 import { shorten } from "./format.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
-import { filterWarning, source } from "./lambda.js";
+import { source } from "./lambda.js";
 import { go, linkWith, route } from "./router.js";
 
 /** @import { Context } from "./database-view.js" */
@@ -25,7 +25,7 @@ export function searchForm({ describe }, run) {
   const wordsField = labelled("Words", words, 'Also: "a phrase", prefix*, -without, this or that');
   const field = h("select");
   const anyWord = checkbox("Any word");
-  const filter = lambdaInput("Filter", "True", describe, filterWarning);
+  const filter = lambdaInput("Filter", "True", describe);
   const language = nameInput(false);
   const element = h(
     "form",

@@ -234,14 +234,12 @@ test("the focus keeps its place in the results after a save and a sort", () =>
     await focused("n ↑");
   }));
 
-test("a filter in the style of MongoDB has a warning", () =>
-  withPage(async ({ page, open, field, sees }) => {
+test("a filter in the style of MongoDB is refused", () =>
+  withPage(async ({ open, sees }) => {
     const { name } = await createDatabase(server);
-    for (const tab of ["", "/chart", "/plan"]) {
+    for (const tab of ["", "/plan"]) {
       await open(server, `db/${name}${tab}?filter={"d":{"$gt":1}}`);
-      await sees("A dictionary matches every document");
-      await field("Filter").fill('{"a": d.year} == {"a": 1979}');
-      assert.equal(await page.getByText("A dictionary").count(), 0);
+      await sees("a dict is no condition");
     }
   }));
 

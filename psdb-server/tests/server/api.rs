@@ -203,7 +203,7 @@ async fn a_wrong_lambda_is_refused_with_its_own_field() {
             ["filter", "order.key", "select", "key", "aggregate.lambda", "lambda", "patch_lambda"]
         {
             let text = |field: &str| {
-                if field == wrong { mistake } else { "lambda d: {'n': least}" }.to_owned()
+                if field == wrong { mistake } else { "lambda d: least and {'n': least}" }.to_owned()
             };
             let filter = || Some(text("filter"));
             let order = || Some(v1::SortOrder { key: text("order.key"), descending: false });
@@ -651,8 +651,8 @@ async fn a_stream_of_insertions_has_a_result_for_each_document() {
         message("", &[r#"{"_id":"a"}"#]),
     ];
 
-    let check = |status: tonic::Status, counts: [&str; 2], positions: &[u64]| {
-        assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status:?}");
+    let check = |status: Status, counts: [&str; 2], positions: &[u64]| {
+        assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");
         let info = status.get_details_error_info().expect("it has an ErrorInfo");
         assert_eq!(info.reason, "DOCUMENTS_FAILED");
         assert_eq!([&info.metadata["stored"], &info.metadata["failed"]], counts);

@@ -192,8 +192,7 @@ impl CreateIndex {
         let database = self.database.name().to_owned();
 
         let condition = self.condition.map(|it| it.to_text()).transpose()?;
-        let condition =
-            condition.map(|it| Predicate::checked(&Lambda::explicit_text(&it)?)).transpose()?;
+        let condition = condition.map(|it| Predicate::checked_new(&it)).transpose()?;
         let created = if self.is_unique {
             let unique = index.to_unique(condition.as_deref());
             let establish = Box::pin(self.database.establish(&unique));

@@ -103,6 +103,8 @@ pub(super) fn compile(
     // The columns of mistakes are those of the texts as they were written.
     let written = lambdas.each_ref().map(|it| it.as_ref().map(|(text, own)| (text.as_str(), *own)));
     let mut compiled = compile_as_written(programs, written, shared, now)?;
+    compiled[Purpose::Filter as usize].iter().try_for_each(Program::check_is_condition)?;
+
     for (lambda, program) in lambdas.iter_mut().zip(&mut compiled) {
         let Some((text, own)) = lambda else { continue };
         let (own, shared) = (own.values()?, shared.values()?);

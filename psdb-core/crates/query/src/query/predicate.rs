@@ -10,7 +10,7 @@ use std::fmt;
 
 use super::index_lambda::{STEPS, may_need_months, refused_word};
 use super::syntax::lexer::{self, invalid};
-use super::{Bindings, BoundPrograms, EvalError, Meter, Program, Programs, Purpose};
+use super::{Bindings, BoundPrograms, EvalError, Lambda, Meter, Program, Programs, Purpose};
 use crate::codec::EncodedDocument;
 use crate::types::{Error, Limits, PyError, Result};
 
@@ -47,6 +47,17 @@ impl Predicate {
         }
         check_length(program.text(), " with the usual spaces and quotes")?;
         Ok(program.text().to_owned())
+    }
+
+    /// As [`Predicate::checked`], for a lambda as a user has written it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Predicate::checked`].
+    pub fn checked_new(text: &str) -> Result<String> {
+        let text = Predicate::checked(&Lambda::explicit_text(text)?)?;
+        Program::compile(&text)?.check_is_condition()?;
+        Ok(text)
     }
 
     /// Compiles a lambda that [`Predicate::checked`] has accepted. Any other decides nothing.

@@ -24,6 +24,7 @@ use super::plan::condition::{self, KnownCondition, Shape};
 use super::plan::field::{Field, Indexed};
 use super::plan::index_order::IndexOrder;
 use super::source::SourceIndex;
+use super::syntax::lexer::invalid;
 use super::syntax::slots::Slots;
 use super::syntax::{ast, parser, printer};
 use super::template::Tree;
@@ -256,6 +257,16 @@ impl Program {
     /// Whether the lambda is true of every document, and never raises.
     pub(super) fn is_always_true(&self) -> bool {
         matches!(self.code(), Code::Bool(true)) || matches!(self.code(), Code::Int(n) if *n != 0)
+    }
+
+    /// Refuses a dict as a condition. That is a filter in MongoDB, but true of every document here.
+    #[doc(hidden)]
+    pub fn check_is_condition(&self) -> Result<()> {
+        if !matches!(self.code(), Code::Dict(_)) {
+            return Ok(());
+        }
+        let hint = "write a comparison, such as lambda d: d['year'] == 1979, or lambda d: True";
+        Err(invalid("a dict is no condition", 1, Some(hint)))
     }
 
     pub(super) fn code(&self) -> &Code {

@@ -225,7 +225,11 @@ impl Compiler<'_> {
             }
             Step::Let { name, value } => return self.bind(name, value, label).map(|()| None),
 
-            Step::Filter(filter) => Planned::Action(Action::Filter(self.call(filter, false)?.0)),
+            Step::Filter(filter) => {
+                let (call, _) = self.call(filter, false)?;
+                call.program().check_is_condition()?;
+                Planned::Action(Action::Filter(call))
+            }
             Step::Select(value) => {
                 Planned::Action(Action::Select(self.making(value, None, |value| value)?))
             }
