@@ -127,7 +127,8 @@ impl Database {
                         )));
                     }
                     // The same fields would be a patch if there were an owner.
-                    check_names(body, &EncodedDocument::from_value(&Value::Object(Vec::new()))?)?;
+                    let empty = EncodedDocument::from_value(&Value::Object(Vec::new()))?;
+                    check_names(body, &empty, true)?;
                     let new = [NewDocument::of_body(given.clone(), body)];
                     let inserted = transaction.insert(&database, &new, true).await?.pop();
                     return inserted.ok_or_else(|| Error::unexpected_response("the client"))?;

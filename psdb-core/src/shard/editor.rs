@@ -78,7 +78,7 @@ impl NewFields {
     /// The fields that an update sets in `document`.
     fn patch_of(&self, document: &EncodedDocument, meter: &Meter) -> Result<EncodedDocument> {
         let patch = self.of(document, meter)?;
-        check_names(&patch, document)?;
+        check_names(&patch, document, matches!(self, NewFields::Given(_)))?;
         Ok(patch)
     }
 }

@@ -1,5 +1,5 @@
 //! Proves that no way of updating adds a name such as `$inc` or `a.b`, and that each can set one
-//! which the document has.
+//! which the document has. A filter in the style of MongoDB is refused too.
 
 use psdb_core::{Cluster, Database, DocumentId, Error, Result, lambda};
 use serde_json::{Value, json};
@@ -97,4 +97,53 @@ async fn the_lambda_in_the_error_does_what_was_meant() -> Result<()> {
         pages.replace_one(&id, &patch).await?;
     }
     Ok(())
+}
+
+/// As a value of Python it would be true of every document.
+#[tokio::test]
+async fn a_dict_is_no_condition() -> Result<()> {
+    let cluster = Cluster::memory().await?;
+    let pages = cluster.client().create_database("pages").await?;
+    pages.insert_one(&json!({"state": "new"})).await?;
+    for dict in ["lambda d: {'state': 'old'}", "lambda d: {'n': {'$gt': d['n']}}", "lambda d: {}"] {
+        for refused in [
+            pages.find(dict).await.map(drop),
+            pages.count(dict).await.map(drop),
+            pages.pipeline().filter(dict).await.map(drop),
+            pages.update_many(dict, &json!({"state": "gone"})).await.map(drop),
+            pages.find_one_and_delete(dict).await.map(drop),
+            pages.delete_many(dict).await.map(drop),
+            pages.set_rule("old", dict).await,
+            pages.create_index("state").unique().only_if(dict).await.map(drop),
+        ] {
+            assert!(matches!(refused, Err(Error::InvalidQuery { .. })), "{dict}: {refused:?}");
+        }
+    }
+    assert_eq!(pages.count("lambda d: {'a': d['state']} == {'a': 'new'}").await?.count, 1);
+    Ok(())
+}
+
+/// A lambda that did only a part of the patch would succeed when it is pasted.
+#[tokio::test]
+async fn an_incomplete_lambda_in_the_error_does_not_run() -> Result<()> {
+    let cluster = Cluster::memory().await?;
+    let pages = cluster.client().create_database("pages").await?;
+    let id = pages.insert_one(&json!({"n": 1, "tags": [1], "a": {}, "$inc": {"n": 1}})).await?.id;
+    for patch in [
+        json!({"$inc": {"n": 1, "m": 1}}),
+        json!({"$set": {"m": 1}, "$mul": {"n": 2}}),
+        json!({"title": "T", "a.b": 2}),
+        json!({"$push": {"tags": {"$each": [2, 3]}}}),
+        json!({"tags.0": 2}),
+        json!({"$rename": {"n": "m"}}),
+        json!({"$schema": "x"}),
+    ] {
+        let text = pages.update_one(&id, &patch).await.expect_err("it is refused").to_string();
+        let shown = text.split_once("write ").and_then(|it| it.1.split_once(", or use replace"));
+        let pasted = pages.update_one(&id, shown.expect("it has both cures").0).await;
+        assert!(matches!(pasted, Err(Error::InvalidQuery { .. })), "{text}: {pasted:?}");
+    }
+
+    pages.update_one(&id, &json!({"$inc": {"n": 1}})).await.expect_err("it is still an operator");
+    pages.update_one(&id, "lambda d: {**d, 'n': 2}").await.map(drop)
 }

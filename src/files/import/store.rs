@@ -13,7 +13,7 @@ use crate::client::UniqueValues;
 use crate::codec::EncodedDocument;
 use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
 use crate::files::document::ImportedDocument;
-use crate::query::is_operator_or_path;
+use crate::query::{is_operator_or_path, is_update_operator};
 use crate::{Database, DocumentId, Error, Result};
 
 /// How many existing documents are changed at the same time.
@@ -218,10 +218,11 @@ async fn change(
     id: &DocumentId,
     body: &EncodedDocument,
 ) -> Result<StoreOutcome> {
+    let has = |is_such: fn(&str) -> bool| body.root().iter().any(|(name, _)| is_such(name));
     loop {
         let change = match on_conflict {
             // The names of a file are data, as in an insertion. A patch could not add `No.`.
-            OnConflict::Merge if body.root().iter().any(|(name, _)| is_operator_or_path(name)) => {
+            OnConflict::Merge if has(is_operator_or_path) && !has(is_update_operator) => {
                 database.replace_one(id, "lambda d: {**d, **row}").bind("row", &body.to_value())
             }
             OnConflict::Merge => database.update_one_json(id, &body.to_json()),

@@ -210,7 +210,7 @@ fn what_a_lambda_returns_is_checked() {
         ("lambda d: d['n'] + 1", "a value of the type int"),
         ("lambda d: {'_id': 'b'}", "another _id"),
         ("lambda d: {'_version': 9}", "\"_version\" is reserved"),
-        ("lambda d: {'$inc': {'n': 1}}", "\"$inc\" would be the name of a new field"),
+        ("lambda d: {'$inc': {'n': 1}}", "\"$inc\" would be the name of a field"),
         ("lambda d: {'a.b': 1}", "{**d['a'], 'b': 1}"),
         ("lambda d: {'n': d['m']}", "KeyError: 'm'"),
     ] {

@@ -62,55 +62,81 @@ pub fn is_operator_or_path(name: &str) -> bool {
     name.starts_with('$') || name.contains('.')
 }
 
-/// Refuses a patch that would add an operator or a path to `old`, as the name of a field.
+/// Whether a name is an operator of updates in MongoDB.
 #[doc(hidden)]
-pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument) -> Result<()> {
-    let is_refused = |name: &str| is_operator_or_path(name) && old.get(name).is_none();
+pub fn is_update_operator(name: &str) -> bool {
+    let operators = "$set $unset $inc $mul $min $max $push $pull $pullAll $pop $addToSet $rename \
+                     $setOnInsert $currentDate $bit";
+    name.starts_with('$') && operators.split(' ').any(|it| it == name)
+}
+
+/// Refuses a patch that would add an operator or a path to `old`, as the name of a field.
+///
+/// An earlier release may have stored `$inc` in `old`. A patch that `is_given` as JSON still means
+/// the operator with it, while a lambda may only pass the field on.
+#[doc(hidden)]
+pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument, is_given: bool) -> Result<()> {
+    let is_refused = |name: &str| {
+        is_operator_or_path(name)
+            && (old.get(name).is_none() || is_given && is_update_operator(name))
+    };
     let Some((name, value)) = fields.root().iter().find(|(name, _)| is_refused(name)) else {
         return Ok(());
     };
     let shown = &name[..name.floor_char_boundary(SHOWN_BYTES)];
     let kind = if name.starts_with('$') { "operators" } else { "paths" };
+    let has_others = fields.root().iter().nth(1).is_some();
     Err(invalid(format!(
-        "{shown:?} would be the name of a new field, because a patch has no {kind}; write lambda \
-         d: {}, or use replace to store a field with this name",
-        meant_by(shown, &value.to_value()),
+        "{shown:?} would be the name of a field, because a patch has no {kind}; write lambda d: {}, \
+         or use replace to store a field with this name",
+        meant_by(shown, &value.to_value(), has_others),
     )))
 }
 
-/// The body of the lambda that does what an operator or a path does in MongoDB. Of several fields
-/// it has the first.
-fn meant_by(name: &str, value: &Value) -> String {
+/// The body of the lambda that does what an operator or a path does in MongoDB. It has `...` for
+/// each part that it lacks, so that it does not run as a part of the update.
+fn meant_by(name: &str, value: &Value, mut has_others: bool) -> String {
     let (operator, path, value) = match value {
         _ if !name.starts_with('$') => ("$set", name, value),
         Value::Object(fields) if let Some((path, value)) = fields.first() => {
+            has_others |= fields.len() > 1;
             (name, &path[..path.floor_char_boundary(SHOWN_BYTES)], value)
         }
-        _ => ("$inc", "n", &Value::Int(1)),
+        _ => return "{NAME: VALUE, ...}".into(),
     };
-    let value = Some(python_text(value)).filter(|text| text.len() <= SHOWN_BYTES);
-    let value = value.as_deref().unwrap_or("VALUE");
+    // Such a value has operators of its own, as `$each`.
+    let is_plain = |text: &String| text.len() <= SHOWN_BYTES && !text.starts_with("{'$");
+    let value = Some(python_text(value)).filter(is_plain);
+    let value = value.as_deref().unwrap_or("...");
 
-    let mut keys: Vec<_> = path.split('.').map(|key| python_text(&key.into())).collect();
+    // The whole array is computed, if the path goes on with a position in it.
+    let is_position = |key: &&str| key.starts_with(|it: char| it.is_ascii_digit() || it == '$');
+    let names = path.split('.').enumerate().take_while(|(at, key)| *at == 0 || !is_position(key));
+    let mut keys: Vec<_> = names.map(|(_, key)| python_text(&key.into())).collect();
+    let has_position = keys.len() < path.split('.').count();
+
     let last = keys.pop().unwrap_or_default();
     let read = |keys: &[String]| keys.iter().fold("d".to_owned(), |of, key| format!("{of}[{key}]"));
     let owner = read(&keys);
+    let others = if has_others { ", ..." } else { "" };
     let computed = match operator {
+        "$unset" if !has_others => return format!("{{}} with the option unset={path}"),
+        "$unset" => return format!("{{...}} with the option unset={path}"),
+        _ if has_position => format!("[... for i, x in enumerate({owner}[{last}])]"),
         "$set" => value.to_owned(),
         "$inc" => format!("{owner}.get({last}, 0) + {value}"),
         "$mul" => format!("{owner}.get({last}, 0) * {value}"),
         "$min" | "$max" => format!("{}({owner}[{last}], {value})", &operator[1..]),
         "$push" => format!("[*{owner}.get({last}, []), {value}]"),
         "$pull" => format!("[x for x in {owner}[{last}] if x != {value}]"),
-        "$unset" => return format!("{{}} with the option unset={path}"),
-        _ => return format!("{{{last}: ...}} with the new value"),
+        _ => "...".to_owned(),
     };
 
     // Each object on the path keeps its other fields.
     let entry = (0..keys.len()).rev().fold(format!("{last}: {computed}"), |entry, at| {
         format!("{}: {{**{}, {entry}}}", keys[at], read(&keys[..=at]))
     });
-    format!("{{{entry}}}")
+    format!("{{{entry}{others}}}")
 }
 
 fn python_text(value: &Value) -> String {
