@@ -232,7 +232,10 @@ fn an_index_on_an_expression_is_refused() {
         ("expiry set d.at", 2),
         ("index create d.n", 0),
         (r#"index create '"d".n' unique"#, 0),
+        (r#"index create '"d"."n"' unique"#, 0),
         ("index create 'Price (USD)' unique", 0),
+        ("index create Time(s) unique", 0),
+        ("index create weight[kg] unique", 0),
         (r#"index create '"lambda d: 1"'"#, 0),
         (r#"index create 'lambda d: d["n"]' unique"#, 0),
     ] {

@@ -308,6 +308,15 @@ impl IndexDefinition {
         Some(format!("the {kind} '{name}' of database '{database}'"))
     }
 
+    /// Whether it is a unique index on a path such as `d["name"]`, which no document has. Releases
+    /// before 0.2.0 have accepted that.
+    pub(crate) fn misses_its_field(&self) -> bool {
+        let is_expression = |field: &String| {
+            !field.contains('\0') && crate::query::index_lambda::reads_field(field)
+        };
+        self.is_unique() && self.key_fields().iter().any(is_expression)
+    }
+
     /// The index with the same entries that constrains nothing.
     pub(crate) fn ordinary(&self) -> IndexDefinition {
         if self.search_kind().is_some() {

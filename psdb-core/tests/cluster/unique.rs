@@ -448,3 +448,18 @@ async fn a_write_that_gains_a_value_returns_the_stored_times() {
         assert_eq!(Some(returned), users.get(&id).await.expect("reads"));
     }
 }
+
+/// Releases before 0.2.0 have stored such an index, which refuses nothing.
+#[tokio::test]
+async fn an_index_with_an_expression_as_its_path_is_not_ready() -> Result<(), Error> {
+    let cluster = Cluster::memory().await?;
+    let users = users(&cluster.client()).await;
+    let create = || users.create_index(r#"d["name"]"#).unique().name("name");
+    create().await.expect_err("it is no path");
+    create().exported().await?;
+
+    assert!(users.constraints().await?.unique.iter().map(|it| it.is_ready).eq([true, false]));
+    let warnings = cluster.client().status().await?.warnings;
+    assert!(warnings[0].to_string().contains("'name' of database 'users'"), "{warnings:?}");
+    Ok(())
+}

@@ -17,7 +17,7 @@ use crate::protocol::{
     Definition, DefinitionName, IndexDefinition, VIOLATOR_EXAMPLES, shard_calls,
 };
 use crate::query::time_field::TimeUnit;
-use crate::query::{Lambda, Predicate};
+use crate::query::{Lambda, Predicate, index_lambda};
 use crate::shard;
 use crate::transport::BoxFuture;
 use crate::types::{
@@ -249,6 +249,10 @@ impl Database {
                 let known = self.definitions().await?;
                 let unit = if known.contains(&asked) { Some(asked.time_unit()) } else { unit };
                 let wanted = expiry.definition(unit.unwrap_or_default())?;
+                if !known.contains(&wanted) {
+                    let (Expiry::At { field } | Expiry::After { field, .. }) = &expiry;
+                    index_lambda::check_constraint_name(field)?;
+                }
                 if shard::Rule::of(&wanted).is_some() {
                     self.establish_rule(&wanted, &known).await?;
                     self.await_expiry().await
@@ -278,7 +282,7 @@ impl Database {
         Box::pin(async move {
             let mut found = Constraints::default();
             for definition in self.definitions().await? {
-                let is_ready = !definition.is_pending();
+                let is_ready = !definition.is_pending() && !definition.misses_its_field();
                 if let Some((name, lambda)) = definition.rule() {
                     found.rules.push(Rule { name: name.into(), lambda: lambda.into(), is_ready });
                 } else if let Some(expiry) = Expiry::of(&definition) {
@@ -299,7 +303,7 @@ impl Database {
         Box::pin(async move {
             self.check_alone("changing a constraint")?;
             validate_rule_name(name)?;
-            let lambda = Predicate::checked(&Lambda::explicit_text(&rule.to_text()?)?)?;
+            let lambda = Predicate::checked_new(&rule.to_text()?)?;
             let wanted = Definition::Rule { name, lambda: &lambda, pending: None }.into();
             let define = async { self.establish_rule(&wanted, &self.definitions().await?).await };
             self.once(LongChange::Define(&wanted), Box::pin(define)).await.map(drop)

@@ -368,7 +368,11 @@ impl Client {
     async fn unfinished_constraints(&self) -> Result<Vec<Problem>> {
         let all = self.ask(calls::ListDatabases {}).await?;
         let pending = all.iter().flat_map(|database| {
-            database.indexes.iter().filter_map(|it| it.pending_in(&database.name))
+            let void = database.indexes.iter().filter(|it| it.misses_its_field()).map(|it| {
+                let (index, database) = (&it.name, &database.name);
+                format!("the unique index '{index}' of database '{database}', which has an expression as its path,")
+            });
+            database.indexes.iter().filter_map(|it| it.pending_in(&database.name)).chain(void)
         });
         Ok(pending.map(|constraint| Problem::UnfinishedConstraint { constraint }).collect())
     }

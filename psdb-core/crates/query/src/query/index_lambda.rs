@@ -35,6 +35,8 @@ use crate::codec::key::CUT_BYTES;
 use crate::codec::{EncodedDocument, ObjectRef};
 use crate::types::{Error, FieldPath, Result, Value};
 
+/// How the expressions of PSDB, of SQL and of JSONPath begin that people take for paths.
+const EXPRESSION_STARTS: [&str; 6] = ["d.", "$.", "lower(", "LOWER(", "upper(", "UPPER("];
 /// The most characters of a field in an error.
 const SHOWN_CHARACTERS: usize = 256;
 /// The most steps for one document, about 0.1 ms. All writes of the shard wait meanwhile.
@@ -67,13 +69,19 @@ pub fn check_name(written: &str) -> Result<()> {
     }
     // `lambda max: nm` is a plausible name.
     let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
-    let reads_field = ["[\"", "['", ".get("].iter().any(|access| written.contains(access));
+    let reads_field = reads_field(written);
     let is_lambda = parser::parse(written).is_ok_and(|parsed| reads_field || is_meant(parsed));
     if is_lambda {
         path(written)?;
         return Err(no_path(written, "this lambda does not use its document"));
     }
     if reads_field && !written.contains(".\"") { Err(expression(written)) } else { Ok(()) }
+}
+
+/// Whether the text of a path reads a field as Python does, so that no document has that path.
+#[doc(hidden)]
+pub fn reads_field(path: &str) -> bool {
+    ["[\"", "['", ".get("].iter().any(|access| path.contains(access))
 }
 
 /// As [`check_name`], for a unique index or an expiry. On a wrong path they would silently hold for
@@ -84,10 +92,9 @@ pub fn check_constraint_name(written: &str) -> Result<()> {
     if FieldPath::is_lambda(written) || written.contains('"') {
         return Ok(());
     }
-    // A heading such as `Price (USD)` has a space before its bracket.
-    let is_applied = |pair: &[u8]| pair[0] != b' ' && b"[(".contains(&pair[1]);
-    let has_root = written.starts_with("d.") || written.starts_with("$.");
-    if has_root || written.as_bytes().windows(2).any(is_applied) {
+    // `Time(s)` and `weight[kg]` are headings of tables.
+    let has_position = written.split('[').skip(1).any(|rest| rest.starts_with(['0', '*']));
+    if has_position || EXPRESSION_STARTS.iter().any(|start| written.starts_with(start)) {
         return Err(expression(written));
     }
     Ok(())
@@ -100,11 +107,10 @@ fn expression(written: &str) -> Error {
 }
 
 fn no_path(written: &str, why: &str) -> Error {
-    Error::InvalidName {
-        kind: "index field".into(),
-        name: written.chars().take(SHOWN_CHARACTERS).collect(),
-        reason: format!("{why}. If a field has this name, put the name in double quotes"),
-    }
+    let name: String = written.chars().take(SHOWN_CHARACTERS).collect();
+    let quoted: Vec<_> = name.split('.').map(|part| Value::from(part).to_json()).collect();
+    let reason = format!("{why}. If documents do have this path, write {}", quoted.join("."));
+    Error::InvalidName { kind: "index field".into(), name, reason }
 }
 
 /// Compiles a lambda that [`path`] has accepted.
