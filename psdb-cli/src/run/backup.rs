@@ -150,9 +150,7 @@ impl Runner {
         }
         let fewer = done.with_fewer_shards.iter().map(|(name, _)| Json::text(name)).collect();
         for constraint in &done.constraints_left_out {
-            self.output.note(&format!(
-                "{constraint} was not ready in the backup, and is not enforced; set it again"
-            ));
+            self.output.note(&format!("{constraint} is not ready, as in the backup; set it again"));
         }
         let left_out = done.constraints_left_out.iter().map(Json::text).collect();
 

@@ -57,9 +57,9 @@ fn a_backup_is_verified_and_restored() {
     let on_disk = run(&["backup", "verify", saved_text, &place], "");
     assert_eq!(on_disk.code, 0, "{}", on_disk.err);
     assert!(!scratch.exists(), "it is deleted at the end");
-    std::fs::create_dir(&scratch).expect("creates");
+    fs::create_dir(&scratch).expect("creates");
     assert_eq!(run(&["backup", "verify", saved_text, &place], "").code, 0);
-    assert_eq!(std::fs::read_dir(&scratch).expect("one of the user stays").count(), 0);
+    assert_eq!(fs::read_dir(&scratch).expect("one of the user stays").count(), 0);
     let place = format!("in={}", data.display());
     let occupied = run(&["backup", "verify", saved_text, &place], "");
     assert_eq!(occupied.code, 2, "{}", occupied.err);
@@ -138,7 +138,7 @@ fn a_killed_backup_and_a_killed_restore_continue() {
     assert_eq!(run(&["backup", "verify", saved_text], "").code, 0);
 }
 
-/// A restore fails because a file is lost. `status` shows it, `restore --abandon` ends it, and the
+/// A restore fails because a file is empty. `status` shows it, `restore --abandon` ends it, and the
 /// next backup names the file and does without it.
 #[test]
 fn a_lost_file_is_reported_and_its_restore_is_abandoned() {
@@ -151,7 +151,10 @@ fn a_lost_file_is_reported_and_its_restore_is_abandoned() {
     let mut files = fs::read_dir(&saved).expect("lists").map(|file| file.expect("lists").path());
     let lost = files.find(|file| file.to_string_lossy().contains("documents-")).expect("a file");
     fs::remove_file(&lost).expect("removes");
+    assert_eq!(embedded(&restored, &["restore", saved_text]).code, 65);
+    assert!(!restored.exists(), "a missing file is noticed before");
 
+    fs::write(&lost, "").expect("writes");
     assert_eq!(embedded(&restored, &["restore", saved_text]).code, 65);
     let status = embedded(&restored, &["status"]).out;
     assert!(status.contains("a restore is not complete: films"), "{status}");

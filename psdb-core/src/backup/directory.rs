@@ -9,7 +9,7 @@ use super::manifest::{Manifest, SavedBackup, SavedBlock};
 use super::record::{corrupt, is_own_file, storage_error};
 use crate::env::encryption::with_keyring;
 use crate::env::{Disk, EncryptionKey, Env, OpenMode, Sharing};
-use crate::sorted::{Sort as _, SortedMap};
+use crate::sorted::{Sort as _, SortedMap, SortedSet};
 use crate::storage::DataKeys;
 use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 
@@ -265,6 +265,35 @@ pub(crate) fn hold(
     Ok((backup, held.ok()))
 }
 
+/// Checks that the files with these blocks of backup `number` exist. It reads none of them.
+///
+/// # Errors
+///
+/// [`Error::Corrupt`], [`Error::Storage`].
+pub(crate) fn check_present(
+    disk: &dyn Disk,
+    path: &Path,
+    number: u64,
+    blocks: Vec<SavedBlock>,
+) -> Result<()> {
+    let names = disk.list(path).map_err(|error| storage_error("read", path, &error))?;
+    let present: SortedSet<PathBuf> = names.iter().map(|name| path.join(name)).collect();
+    match by_file(path, blocks).keys().find(|file| !present.contains(*file)) {
+        Some(file) => Err(with_older(corrupt(file, 0, "the file is missing"), &names, number)),
+        None => Ok(()),
+    }
+}
+
+/// Names the backup before `number` in the error about its damage.
+fn with_older(mut error: Error, names: &[String], number: u64) -> Error {
+    if let Error::Corrupt { reason, .. } = &mut error
+        && let Some(older) = numbers(names).filter(|it| *it < number).max()
+    {
+        *reason = format!("{reason}; to take the older backup {older}, add number={older}");
+    }
+    error
+}
+
 /// Reads every byte of all files that a backup uses.
 ///
 /// # Errors
@@ -285,7 +314,9 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<
     let names = disk.list(path).map_err(|error| storage_error("read", path, &error))?;
     let known: Vec<u64> = numbers(&names).collect();
     match number.or_else(|| known.iter().copied().max()) {
-        Some(number) if known.contains(&number) => read_manifest(disk, path, number),
+        Some(number) if known.contains(&number) => {
+            read_manifest(disk, path, number).map_err(|error| with_older(error, &names, number))
+        }
         Some(number) => {
             let known: Vec<String> = known.iter().map(u64::to_string).collect();
             let known = if known.is_empty() { "none".into() } else { known.join(", ") };

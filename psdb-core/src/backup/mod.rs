@@ -40,7 +40,9 @@ mod record;
 mod tests;
 
 pub use directory::is_s3_url;
-pub(crate) use directory::{BackupDirectory, Reusable, check_files, hold, path_of, unlock};
+pub(crate) use directory::{
+    BackupDirectory, Reusable, check_files, check_present, hold, path_of, unlock,
+};
 pub(crate) use documents::{DocumentFile, read_block};
 pub(crate) use manifest::SavedBackup;
 pub use manifest::{Manifest, SavedBlock, SavedDatabase};

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use psdb_core::client::{Backup, IndexDefinition, Restore, Retention, UsersLeftOut};
+use psdb_core::client::{Backup, FeedPlace, IndexDefinition, Restore, Retention, UsersLeftOut};
 use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
 use psdb_core::protocol::{AccessChange, AccessRules, Hidden, Right};
 use psdb_core::{Cluster, Document, Error};
@@ -300,10 +300,9 @@ async fn equal_blocks_of_two_databases_are_both_saved() {
     notes.insert_all(large).await.expect("inserts");
     backup(&cluster, &disk).await.expect("saves");
 
-    let time = cluster.env().now();
-    cluster.env().sleep(Duration::from_secs(1)).await;
+    let place = FeedPlace::token(notes.feed_token().await.expect("has one"));
     notes.delete_one(&"19".into()).await.expect("deletes");
-    assert_eq!(notes.copy_at(time, "before").await, Ok(20));
+    assert_eq!(notes.copy_as_of(place, "before").await, Ok(20));
     assert_eq!(backup(&cluster, &disk).await.expect("saves").documents, 39);
     assert_restorable(&cluster, &disk, "after a copy").await;
 

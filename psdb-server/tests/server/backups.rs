@@ -204,7 +204,7 @@ async fn the_administrator_of_a_database_restores_it() {
     }
 
     lose_documents(&broken);
-    single.restore_from(&broken).databases(["notes"]).await.expect_err("a file is missing");
+    single.restore_from(&broken).databases(["notes"]).await.expect_err("a file is empty");
     let problems = client.status().await.expect("answers").problems;
     assert!(problems.contains(&Problem::UnfinishedRestore { databases: vec!["notes".into()] }));
     let refusal = client.backup_to(&broken).await.expect_err("it would lack documents");
@@ -222,13 +222,13 @@ async fn the_administrator_of_a_database_restores_it() {
 async fn fail_to_restore(client: &Client, saved: &Path) {
     client.delete_database("notes").await.expect("deletes");
     lose_documents(saved);
-    client.restore_from(saved).await.expect_err("a file is missing");
+    client.restore_from(saved).await.expect_err("a file is empty");
 }
 
 fn lose_documents(saved: &Path) {
     for file in fs::read_dir(saved).expect("lists").map(|file| file.expect("lists")) {
         if file.file_name().to_string_lossy().starts_with("documents-") {
-            fs::remove_file(file.path()).expect("removes");
+            fs::write(file.path(), "").expect("empties it");
         }
     }
 }

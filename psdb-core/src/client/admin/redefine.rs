@@ -27,7 +27,8 @@ const ATTEMPTS: usize = 3;
 pub(crate) type Edit<'a> = dyn Fn(&mut Vec<IndexDefinition>) -> Result<()> + Sync + 'a;
 
 impl Database {
-    /// Sets a unique index, a rule or an expiry. If it was not there, all documents then satisfy it.
+    /// Sets a unique index, a rule or an expiry. If it was not there, all documents then satisfy
+    /// it.
     pub(crate) async fn establish(&self, wanted: &IndexDefinition) -> Result<()> {
         for _ in 0..ATTEMPTS {
             let attempt = self.router().env().random_u64();
@@ -86,6 +87,25 @@ impl Database {
         };
         self.redefine(&confirm).await?;
         self.await_shards(&confirmed.name).await.map(drop)
+    }
+
+    /// Makes a definition pending as it is in a backup, so that it checks writes.
+    pub(crate) async fn restore_pending(&self, pending: &IndexDefinition) -> Result<()> {
+        let add = |all: &mut Vec<IndexDefinition>| {
+            match all.iter_mut().find(|it| it.name == pending.name) {
+                Some(ordinary) => ordinary.clone_from(pending),
+                None => all.push(pending.clone()),
+            }
+            Ok(())
+        };
+        self.redefine(&add).await?;
+        self.await_shards(&pending.name).await?;
+
+        match self.claim_old_values(pending).await {
+            // The documents may break it, and a restore changes none of them.
+            Err(Error::Duplicates { .. } | Error::InvalidRequest { .. }) => Ok(()),
+            claimed => claimed,
+        }
     }
 
     /// Waits until all shards enforce a pending definition, and checks the older documents.

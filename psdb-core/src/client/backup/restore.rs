@@ -85,8 +85,8 @@ pub struct RestoreSummary {
     pub users: u64,
     /// Why the users of the backup were left out, if they were.
     pub users_left_out: Option<UsersLeftOut>,
-    /// The unique indexes and rules that were not ready when the backup was taken, each as a part
-    /// of a sentence. They are not set; such an index is an ordinary one.
+    /// The constraints that were not ready when the backup was taken, each as a part of a sentence.
+    /// They check writes as they did there, but restored documents may break them.
     pub constraints_left_out: Vec<String>,
     /// Whether requests without a user are refused since this restore.
     pub requires_users: bool,
@@ -221,6 +221,7 @@ impl Restore {
         let databases = self.chosen(manifest)?;
         let names: Vec<String> = databases.iter().map(|database| database.name.clone()).collect();
         names.iter().try_for_each(|name| validate_database_name(name))?;
+        self.check_present(manifest, &databases).await?;
         if self.disk.keyring().is_some() && !self.allows_plain_text {
             plain_text::check_restore(&self.client).await?;
         }
@@ -247,7 +248,7 @@ impl Restore {
         while let Err(error) = self.fill(manifest, &databases, &mut unfinished, &mut created).await
         {
             if !error.is_resharded() || reshardings == RESHARDINGS {
-                return Err(unfinished.failure(error, &created).await);
+                return Err(unfinished.failure(self.with_cure(error), &created).await);
             }
             reshardings += 1;
             for name in &names {
@@ -286,6 +287,29 @@ impl Restore {
         })
     }
 
+    /// Refuses a backup that lacks a file of these databases, before any of them is created.
+    async fn check_present(&self, manifest: &Manifest, databases: &[&SavedDatabase]) -> Result<()> {
+        let ids: SortedSet<DatabaseId> = databases.iter().map(|it| it.totals.database).collect();
+        let blocks = manifest.blocks.iter().filter(|it| ids.contains(&it.totals.database));
+        let blocks = blocks.cloned().collect();
+        let (disk, path, number) = (self.disk.clone(), self.directory.clone(), manifest.number);
+        let check = move || backup::check_present(&*disk, &path, number, blocks);
+        self.client.router.env().blocking(check).await
+    }
+
+    /// Says how to go on, if a restore that has begun finds damage in its backup.
+    fn with_cure(&self, mut error: Error) -> Error {
+        if let Error::Corrupt { path, reason, .. } = &mut error
+            && Path::new(path).starts_with(&self.directory)
+        {
+            reason.push_str(
+                "; the databases are incomplete, so repeat the restore with an intact copy, or \
+                 give 'restore --abandon' and take an older backup with number=N",
+            );
+        }
+        error
+    }
+
     /// Creates, fills and checks the databases. Adds the ids of those that it creates to `created`.
     async fn fill(
         &self,
@@ -309,7 +333,7 @@ impl Restore {
         unfinished.save().await
     }
 
-    /// Sets the constraints of the backup. One that was pending may not hold, and is left out.
+    /// Sets the constraints of the backup. One that was pending is pending again.
     async fn set_constraints(&self, databases: &[&SavedDatabase]) -> Result<()> {
         let mut expiries = Vec::new();
         for saved in databases {
@@ -326,6 +350,9 @@ impl Restore {
                     | Definition::Search { .. }
                     | Definition::Migration(_) => {}
                 }
+            }
+            for pending in saved.indexes.iter().filter(|it| it.is_pending()) {
+                database.restore_pending(pending).await?;
             }
         }
         for (database, expiry) in expiries.into_iter().filter(|_| self.sets_expiry) {

@@ -67,7 +67,7 @@ async fn constraints_come_back_and_documents_expire_afterwards() {
     assert_eq!(verified.failed_checks[0].documents, 1, "the guest has not expired there");
 }
 
-/// Several unique indexes on one field come back. One that was interrupted is named.
+/// Several unique indexes on one field come back. One that was interrupted still checks writes.
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_index_is_named_by_the_status_and_by_a_restore() {
     let source = start(3_222).await;
@@ -79,7 +79,7 @@ async fn an_interrupted_index_is_named_by_the_status_and_by_a_restore() {
     among("a").await.expect("creates");
     among("b").await.expect("its condition is another");
     assert!(matches!(among("b").name("twice").await, Err(Error::IndexExists { .. })));
-    let ready = users.constraints().await.expect("answers");
+    users.insert_one(&json!({"k": 2, "c": true})).await.expect("inserts");
 
     source.delay(Duration::from_millis(30));
     let is_pending = || async { users.constraints().await.expect("answers").unique.len() == 3 };
@@ -98,7 +98,10 @@ async fn an_interrupted_index_is_named_by_the_status_and_by_a_restore() {
     backup(&source, &disk).await.expect("writes");
     assert_eq!(restore(&target, &disk).await.expect("restores").constraints_left_out, [named]);
     let restored = target.client().database("users");
-    assert_eq!(restored.constraints().await, Ok(ready));
+    assert_eq!(restored.constraints().await, users.constraints().await);
+    let refused = restored.insert_one(&json!({"k": 2, "c": true})).await;
+    assert!(matches!(refused, Err(Error::UniqueViolation { .. })), "{refused:?}");
+    assert_eq!(target.client().status().await.expect("answers").warnings.len(), 1);
     let all = ["a", "b", "a", "b"].map(|kind| json!({"k": 1, kind: true}));
     let results = restored.insert_many(all).await.expect_err("two are refused").results;
     assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, false]);

@@ -33,9 +33,28 @@ async fn interrupt_restore(client: &Client, disk: &SimDisk) {
     let broken = disk.backup();
     for path in files(disk).iter().filter(|path| path.to_string_lossy().contains("documents-")) {
         broken.remove(path).expect("removes");
+        broken.open(path, psdb_core::env::OpenMode::Create).expect("creates an empty one");
     }
     let failed = client.restore_from(DIRECTORY).on_disk(Arc::new(broken)).await;
-    assert!(matches!(failed, Err(Error::Corrupt { .. })), "{failed:?}");
+    let Err(Error::Corrupt { reason, .. }) = failed else { panic!("{failed:?}") };
+    assert!(reason.contains("restore --abandon"), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_lacks_a_file_is_refused_before_anything_is_created() {
+    let (source, disk) = saved().await;
+    let late = source.client().create_database("late").await.expect("creates");
+    late.insert_json("{}").await.expect("inserts");
+    backup(&source, &disk).await.expect("writes");
+    for path in files(&disk).iter().filter(|it| it.to_string_lossy().contains("documents-000002")) {
+        disk.remove(path).expect("removes");
+    }
+
+    let target = Cluster::memory().await.expect("opens");
+    let refused = restore(&target, &disk).await.expect_err("a file is missing");
+    assert!(refused.to_string().contains("number=1"), "{refused}");
+    assert_eq!((names(&target).await, problems(&target).await), (vec![], vec![]));
+    restore(&target, &disk).number(1).await.expect("restores");
 }
 
 async fn names(cluster: &Cluster) -> Vec<String> {
