@@ -114,7 +114,7 @@ impl Described {
         Ok(self.without_values(&plan))
     }
 
-    /// Writes each step anew, from its kind and its indexes. Its own text may have any value.
+    /// Writes each step again, from its kind and its indexes. Its own text may have any value.
     fn without_values(&self, plan: &PlanTree) -> PlanTree {
         let text = match (plan.step.as_str(), plan.get("index").or(plan.get("indexes"))) {
             ("scan", _) => match self.advice_of(plan) {
@@ -164,14 +164,19 @@ impl Core {
             Err(error) => format!("none: {}", error.code().as_str()),
         };
         let plan = self.env.blocking(explain).await;
+
+        // The log is a plain file, and the constants of a lambda are values too.
+        let is_plain = self.env.key().is_none();
+        let [logged_filter, logged_sort, logged_select] =
+            [&filter, &sort, &select].map(|text| is_plain.then_some(text.as_str()));
         tracing::warn!(
             request = request::shown(handle),
             %shard,
             %database,
             took_ms = took.as_millis() as u64,
-            filter,
-            sort,
-            select,
+            filter = logged_filter,
+            sort = logged_sort,
+            select = logged_select,
             plan = plan.trim_end(),
             "a slow query"
         );

@@ -79,3 +79,25 @@ async fn no_value_of_a_parameter_is_logged() {
     }
     assert!(!format!("{:?}", client.activity().await.expect("answers")).contains(SECRET));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encrypted_worker_logs_no_lambda() {
+    let mut cluster = Processes::describe(1, 1, 1);
+    let key = cluster.directory().join("key");
+    std::fs::write(&key, "correct horse").expect("writes");
+    let key = key.to_str().expect("UTF-8");
+    cluster.node("w1").add_flags(&["--slow-query", "1ms", "--encryption-key-file", key]);
+    cluster.start_all().await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("items")).await;
+    let items = client.database("items");
+    items.insert_json("{}").await.expect("inserts");
+    let slow = "lambda d: d.get('name') != 'confidential' and sum(range(300000)) > 0";
+    items.count(slow).await.expect("counts");
+
+    let log = eventually("the log line", TIMEOUT, || {
+        let log = cluster.nodes["w1"].errors();
+        async move { if log.contains("a slow query") { Ok(log) } else { Err(log) } }
+    })
+    .await;
+    assert!(!log.contains("confidential"), "{log}");
+}

@@ -12,7 +12,7 @@ mod last_backup;
 pub(super) mod lock;
 pub(super) mod node_disk;
 pub(super) mod own_databases;
-mod privacy;
+pub(super) mod privacy;
 pub(super) mod problem;
 pub(super) mod redefine;
 pub(super) mod releases;

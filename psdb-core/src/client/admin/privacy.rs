@@ -1,4 +1,4 @@
-//! Says whether values of the databases may be left in plain files, such as a history.
+//! Asks the workers whether they are encrypted, so that no plain file gets their values.
 
 use std::time::Duration;
 
@@ -6,30 +6,47 @@ use futures_util::future::join_all;
 
 use crate::client::Client;
 use crate::codec::frame;
-use crate::protocol::{MasterRequest, MasterResponse, NodeCheck, Reply};
-use crate::sorted::SortedSet;
+use crate::protocol::{MasterRequest, MasterResponse, NodeCheck, Reply, ShardInfo};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::transport::Service;
-use crate::types::GroupId;
+use crate::types::{Address, GroupId};
 
 /// How long the masters may take to name the workers.
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Whether each worker with a replica is encrypted; `None` if it does not answer.
+pub(crate) type WorkerEncryption = SortedMap<Address, Option<bool>>;
 
 impl Client {
     /// Returns false only if workers say that they are not encrypted, and none says that it is.
     #[doc(hidden)]
     pub async fn may_be_encrypted(&self) -> bool {
         let Ok(shards) = self.with_timeout(TIMEOUT).shards().await else { return true };
-        let workers: SortedSet<_> = shards.iter().flat_map(|shard| &shard.replicas).collect();
-        let body = frame::encode(&MasterRequest::IsEncrypted);
-        let ask = |at| {
-            self.router.ask_node(at, Service::Master, GroupId::METADATA, &body, NodeCheck::TIMEOUT)
-        };
-        let replies = join_all(workers.into_iter().map(ask).collect::<Vec<_>>()).await;
-        let has = |answer| {
-            replies.iter().flatten().any(|it| {
-                matches!(it, Reply::Done(MasterResponse::IsEncrypted(said)) if *said == answer)
-            })
-        };
+        let answers = self.encryption_of_workers(&shards).await;
+        let has = |answer| answers.values().any(|it| *it == Some(answer));
         has(true) || !has(false)
+    }
+
+    /// Asks the workers that have or get a replica of these shards.
+    pub(crate) async fn encryption_of_workers(&self, shards: &[ShardInfo]) -> WorkerEncryption {
+        let mut workers = SortedSet::new();
+        for shard in shards {
+            workers.extend(shard.replicas.iter().cloned());
+            workers.extend(shard.moving.as_ref().map(|(_, to)| to.clone()));
+        }
+
+        let (router, body) = (&self.router, &frame::encode(&MasterRequest::IsEncrypted));
+        let ask = |at: Address| async move {
+            let reply =
+                router.ask_node(&at, Service::Master, GroupId::METADATA, body, NodeCheck::TIMEOUT);
+            match reply.await {
+                Some(Reply::Done(MasterResponse::IsEncrypted(is_encrypted))) => {
+                    (at, Some(is_encrypted))
+                }
+                _ => (at, None),
+            }
+        };
+        let asked: Vec<_> = workers.into_iter().map(ask).collect();
+        join_all(asked).await.into_iter().collect()
     }
 }

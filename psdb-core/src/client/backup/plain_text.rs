@@ -7,22 +7,15 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use crate::client::Client;
-use crate::codec::frame;
-use crate::protocol::{MasterRequest, MasterResponse, NodeCheck, Reply, ShardInfo};
-use crate::sorted::{SortedMap, SortedSet};
-use crate::transport::Service;
-use crate::types::{Address, Error, GroupId, Outcome, Result};
+use crate::client::admin::privacy::WorkerEncryption;
+use crate::protocol::ShardInfo;
+use crate::types::{Address, Error, Outcome, Result};
 
 /// The last cure in each refusal.
 const OPTION: &str = "ask for plain text with --plain-text (in a program: plain_text)";
 /// The pause before workers are asked again.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// Whether each worker with a replica is encrypted; `None` if it does not answer.
-type Answers = SortedMap<Address, Option<bool>>;
 
 /// Refuses a backup without a key, unless its source is plain.
 pub(super) async fn check_backup(source: &Client) -> Result<()> {
@@ -54,7 +47,7 @@ pub(crate) async fn check_migration(source: &Client, target: &Client) -> Result<
 }
 
 async fn has_encrypted_documents(source: &Client, cure: &str) -> Result<bool> {
-    let judge = |shards: &[ShardInfo], answers: &Answers| {
+    let judge = |shards: &[ShardInfo], answers: &WorkerEncryption| {
         if answers.values().any(|answer| *answer == Some(true)) {
             return Some(true);
         }
@@ -65,26 +58,26 @@ async fn has_encrypted_documents(source: &Client, cure: &str) -> Result<bool> {
 }
 
 async fn has_plain_worker(target: &Client) -> Result<bool> {
-    let judge = |_: &[ShardInfo], answers: &Answers| {
+    let judge = |_: &[ShardInfo], answers: &WorkerEncryption| {
         if answers.values().any(|answer| *answer == Some(false)) {
             return Some(true);
         }
         (!answers.is_empty() && answers.values().all(Option::is_some)).then_some(false)
     };
-    ask_until_known(target, &judge, "start them").await
+    ask_until_known(target, &judge, "start them, or remove a lost one with 'worker remove'").await
 }
 
 /// Asks the workers until their answers are enough for `judge`, or the timeout has passed.
 async fn ask_until_known(
     client: &Client,
-    judge: &(dyn Fn(&[ShardInfo], &Answers) -> Option<bool> + Sync),
+    judge: &(dyn Fn(&[ShardInfo], &WorkerEncryption) -> Option<bool> + Sync),
     cure: &str,
 ) -> Result<bool> {
     let router = &client.router;
     let deadline = router.deadline(client.timeout);
     loop {
         let shards = client.shards().await?;
-        let answers = ask_workers(client, &shards).await;
+        let answers = client.encryption_of_workers(&shards).await;
         if let Some(verdict) = judge(&shards, &answers) {
             return Ok(verdict);
         }
@@ -100,28 +93,6 @@ async fn ask_until_known(
         }
         router.env().sleep(PAUSE).await;
     }
-}
-
-async fn ask_workers(client: &Client, shards: &[ShardInfo]) -> Answers {
-    let mut workers = SortedSet::new();
-    for shard in shards {
-        workers
-            .extend(shard.replicas.iter().chain(shard.moving.as_ref().map(|(_, to)| to)).cloned());
-    }
-
-    let (router, body) = (&client.router, &frame::encode(&MasterRequest::IsEncrypted));
-    let ask = |at: Address| async move {
-        let reply =
-            router.ask_node(&at, Service::Master, GroupId::METADATA, body, NodeCheck::TIMEOUT);
-        match reply.await {
-            Some(Reply::Done(MasterResponse::IsEncrypted(is_encrypted))) => {
-                (at, Some(is_encrypted))
-            }
-            _ => (at, None),
-        }
-    };
-    let asked: Vec<_> = workers.into_iter().map(ask).collect();
-    join_all(asked).await.into_iter().collect()
 }
 
 fn refusal(cause: &str, cure: &str) -> Error {
