@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use psdb::cluster::PruneBackups;
 use psdb::files::{
-    ColumnType, Export, ExportOptions, FailedDocument, Form, Header, Import, ImportEvent,
-    ImportOptions, ImportRoom, ImportSummary, Mark, OnConflict,
+    ColumnType, Export, ExportOptions, FailedDocument, FileError, Form, Header, Import,
+    ImportEvent, ImportOptions, ImportRoom, ImportSummary, Mark, OnConflict,
 };
 use psdb::{Cluster, Error, Result, backup_disk};
 use pyo3::prelude::*;
@@ -101,17 +101,14 @@ impl Files {
                 import.run(&client, database.as_deref()).await
             };
             let error = match ended {
-                Ok(summary) => {
-                    let done = report(&summary, &errors, &notes)?;
-                    return match first_failure.filter(|_| !is_dry) {
-                        None => Ok(done),
-                        Some(first) => Err(lost_rows(&summary, first).with("report", done)),
-                    };
-                }
+                Ok(summary) => return report(&summary, &errors, &notes),
                 Err(error) => error,
             };
 
             let done = report(&error.summary, &errors, &notes)?;
+            if let (FileError::Documents { .. }, Some(first)) = (&error.cause, first_failure) {
+                return Err(lost_rows(&error.summary, first).with("report", done));
+            }
             let changed = error.summary.imported();
             let only = if let [only] = &paths[..] { Some(only.as_path()) } else { None };
             let message = match error.file.as_deref().or(only) {

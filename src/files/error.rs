@@ -46,6 +46,13 @@ pub enum FileError {
         /// Why the first was not stored.
         error: Error,
     },
+    /// The import has reached the end of a dump, and has left out a time series, or a collection
+    /// whose file is missing. A note has told of each, and all other documents are stored.
+    #[error("the collection '{name}' was not imported; write it with mongoexport, and import that")]
+    Collection {
+        /// The name of the first in MongoDB.
+        name: String,
+    },
     /// The database has refused a query, or to find or create a database or an index.
     #[error(transparent)]
     Database(#[from] Error),

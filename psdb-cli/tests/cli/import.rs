@@ -458,6 +458,28 @@ fn a_dump_of_mongodb_becomes_databases() {
     assert!(one.out.contains("a_1"), "{}", one.out);
 }
 
+#[test]
+fn a_dump_with_documents_that_cannot_be_read_fails_at_its_end() {
+    for (metadata, is_complete) in [
+        (r#"{"options": {"timeseries": {}}}"#, false),
+        ("{}", false),
+        (r#"{"options": {"viewOn": "users"}}"#, true),
+    ] {
+        let place = Place::new();
+        place.write("dump/shop/heat.metadata.json", metadata);
+        place.write("dump/shop/users.bson", b"\x05\0\0\0\0");
+        let [data, dump] = ["data", "dump"].map(|name| place.path(name).display().to_string());
+
+        let ran = run(&["--data-dir", &data, "import", &dump], "");
+        assert_eq!(ran.code == 0, is_complete, "{metadata}: {}", ran.err);
+        assert!(ran.err.contains("'shop.heat'"), "{}", ran.err);
+        assert_eq!(
+            run(&["--data-dir", &data, "-d", "users", "-o", "simple", "count"], "").out,
+            "1\n"
+        );
+    }
+}
+
 /// Unique indexes of a dump are enforced. Expiry is only offered, with a command that works.
 #[test]
 fn a_dump_keeps_its_unique_indexes() {

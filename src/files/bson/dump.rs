@@ -47,6 +47,8 @@ pub(crate) struct Collection {
     pub(crate) remarks: Vec<String>,
     /// Whether its documents are not imported.
     pub(crate) is_left_out: bool,
+    /// Its name in MongoDB, if it is left out although it has documents of the user.
+    pub(crate) lost: Option<String>,
 }
 
 /// An index to create.
@@ -70,6 +72,8 @@ pub(super) struct Dumped {
     pub(super) is_view: bool,
     /// Why it is not imported.
     left_out: Option<&'static str>,
+    /// Whether it has documents of the user, which a view and the collections of MongoDB have not.
+    has_user_documents: bool,
     /// What it becomes, still without a database.
     pub(super) collection: Collection,
 }
@@ -103,7 +107,8 @@ impl Dumped {
         } else {
             name.starts_with("system.").then_some("MongoDB keeps it for itself")
         };
-        Dumped { database, name, is_view, left_out, collection }
+        let has_user_documents = is_series || left_out.is_none();
+        Dumped { database, name, is_view, left_out, has_user_documents, collection }
     }
 
     /// The same collection, if the dump has only its metadata.
@@ -126,6 +131,8 @@ pub(super) fn collections(listed: &[Dumped], remarks: &Remarks) -> Vec<Collectio
     let mut told = HashSet::new();
     let collection = |(dumped, database): (&Dumped, Option<String>)| {
         let name = dumped.full_name();
+        let is_lost = dumped.left_out.is_some() && dumped.has_user_documents;
+        let lost = is_lost.then(|| name.clone());
         match (dumped.left_out, &database) {
             // A time series is in a directory twice: as its metadata, and as its buckets.
             (Some(reason), _) if told.insert(name.clone()) => {
@@ -136,7 +143,7 @@ pub(super) fn collections(listed: &[Dumped], remarks: &Remarks) -> Vec<Collectio
             }
             _ => {}
         }
-        Collection { is_left_out: database.is_none(), database, ..dumped.collection.clone() }
+        Collection { is_left_out: database.is_none(), lost, database, ..dumped.collection.clone() }
     };
     listed.iter().zip(database_names(listed)).map(collection).collect()
 }

@@ -180,6 +180,8 @@ fn a_directory_names_what_it_leaves_out() {
     let opened = DumpFolder::open(directory.path(), Converter::new(remarks.clone()), &remarks);
     let (mut folder, collections) = opened.expect("a dump");
     assert_eq!(databases(&collections), ["-", "u732b", "a_bson_old", "-", "-", "-"]);
+    let lost: Vec<_> = collections.iter().filter_map(|it| it.lost.as_deref()).collect();
+    assert_eq!(lost, ["app.gone", "app.heat", "app.heat"]);
     let index = &collections[1].indexes[0];
     assert_eq!(index.fields, ["original_created_at"]);
     assert!(index.condition.as_ref().is_some_and(|lambda| lambda.contains("original_version")));

@@ -25,6 +25,8 @@ pub(super) struct ImportDatabases<'a> {
     of_collections: Vec<Option<Database>>,
     /// The indexes that become unique after the documents.
     later: Vec<(Database, DumpIndex)>,
+    /// The first collection whose documents cannot be imported.
+    lost: Option<String>,
     /// The last answer of [`ImportDatabases::overlap`], with its database.
     overlaps: Option<(String, Option<UniqueValues>)>,
 }
@@ -41,6 +43,7 @@ impl<'a> ImportDatabases<'a> {
             only_documents,
             of_collections: Vec::new(),
             later: Vec::new(),
+            lost: None,
             overlaps: None,
         }
     }
@@ -96,6 +99,11 @@ impl<'a> ImportDatabases<'a> {
         Ok(())
     }
 
+    /// Fails if the documents of a collection were left out.
+    pub(super) fn check_complete(self) -> Result<(), FileError> {
+        self.lost.map_or(Ok(()), |name| Err(FileError::Collection { name }))
+    }
+
     /// Says which indexes are not unique yet, after an early end.
     pub(super) fn note_unfinished(&self, report: &mut ImportTally<'_>) {
         for (database, index) in &self.later {
@@ -115,6 +123,7 @@ impl<'a> ImportDatabases<'a> {
             return Err(FileError::Options(reason.into()));
         }
         if collection.is_left_out {
+            self.lost = self.lost.take().or(collection.lost);
             return Ok(None);
         }
         let database = match &collection.database {

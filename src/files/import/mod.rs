@@ -1,8 +1,8 @@
 //! Stores the documents of a file, in batches.
 //!
 //! An error that concerns one document (not JSON, a duplicate id, a broken rule) is reported, and
-//! the import goes on, unless the caller wants it to stop there. It fails at its end then. After any
-//! other error (no leader, a full disk) it stops, because all later documents would fail too.
+//! the import goes on, unless the caller wants it to stop there. It fails at its end then. After
+//! any other error (no leader, a full disk) it stops, because all later documents would fail too.
 //!
 //! Invariant: batches are counted one after the other, so the acknowledged documents are always the
 //! first ones of the file, and `skip` leaves them out the next time. With `sort`, this counts in
@@ -200,8 +200,9 @@ impl<'a> Import<'a> {
     /// # Errors
     ///
     /// [`FileError::Documents`] at the end, if documents have failed by themselves. Those that
-    /// [`OnConflict::Skip`] leaves out have not. With any other cause the import has ended early, and
-    /// the error says how to resume. Each error says what is stored.
+    /// [`OnConflict::Skip`] leaves out have not. [`FileError::Collection`] at the end of a dump.
+    /// With any other cause the import has ended early, and the error says how to resume. Each
+    /// error says what is stored.
     pub async fn run(
         self,
         client: &Client,
@@ -224,7 +225,8 @@ impl<'a> Import<'a> {
             }
             stored?;
             stop.or(databases.finish(&mut report)).await?;
-            report.check_complete()
+            report.check_complete()?;
+            databases.check_complete()
         };
         let ended = work.await;
         report.end(ended, options)

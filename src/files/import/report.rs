@@ -145,7 +145,7 @@ impl ImportError {
         if imported + uncertain == 0 {
             return String::new();
         }
-        if matches!(self.cause, FileError::Documents { .. }) {
+        if matches!(self.cause, FileError::Documents { .. } | FileError::Collection { .. }) {
             return format!("; documents stored: {imported}");
         }
         let options = self.resume.to_arguments().join(" ");

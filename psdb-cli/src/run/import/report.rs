@@ -165,6 +165,12 @@ impl<'a> ImportFailures<'a> {
             Err(ImportError { cause: FileError::Documents { .. }, summary, .. }) => {
                 return self.summarize(&summary);
             }
+            Err(ImportError { cause: cause @ FileError::Collection { .. }, summary, .. }) => {
+                let failure = Failure::from(Error::InvalidDocument { reason: cause.to_string() });
+                self.output.error_text(None, &failure);
+                self.decisive = Some(failure);
+                return self.summarize(&summary);
+            }
             Err(error) => error,
         };
 
