@@ -112,7 +112,8 @@ async fn the_answers_to_many_insertions_are_never_too_long() {
     // Insert the same documents again. Each of them fails with a long message.
     let mut answers = documents.import_documents(stream()).await.expect("it answers").into_inner();
     let mut count = 0;
-    while let Some(answer) = answers.message().await.expect("each answer fits") {
+    while count < DOCUMENTS {
+        let answer = answers.message().await.expect("each answer fits").expect("there are more");
         for result in answer.results {
             let Some(Inserted::Error(error)) = result.result else { panic!("{result:?}") };
             assert_eq!(error.reason, "DOCUMENT_EXISTS");
@@ -120,7 +121,8 @@ async fn the_answers_to_many_insertions_are_never_too_long() {
             count += 1;
         }
     }
-    assert_eq!(count, DOCUMENTS);
+    let end = answers.message().await.expect_err("the call fails at its end");
+    assert!(end.message().starts_with(&format!("{DOCUMENTS} documents failed")), "{end}");
 }
 
 /// A client that sends one part after the other gets the results of each part before it sends the

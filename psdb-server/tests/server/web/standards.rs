@@ -62,7 +62,7 @@ async fn answers_have_all_ids_and_count_their_failures() {
     assert_eq!(answer["results"][8_999]["inserted"]["id"], format!("{:500}", 8_999));
 
     for accept in ["Accept: */*", "Accept: application/json"] {
-        let imported = web.send("POST DB/import", &[JSON, accept], "{}\n[\n").await;
+        let imported = web.send("POST DB/import", &[JSON, accept], "{}\n7\n").await;
         assert_eq!(imported.end(), "409 DOCUMENTS_FAILED");
         let imported = imported.last();
         assert_eq!([&imported["failed"], &imported["failures"][0]["line"]], [1, 2], "{imported}");
