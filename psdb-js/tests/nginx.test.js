@@ -58,7 +58,9 @@ for (const [name, prefix] of [
     }
     const headers = { "Content-Type": "application/x-ndjson" };
     const request = { method: "POST", headers, body: body(), duplex: "half" };
-    const lines = (await (await fetch(`${base}/import?progress=true`, request)).text()).trim().split("\n");
+    const lines = (await (await fetch(`${base}/import?progress=true`, request)).text())
+      .trim()
+      .split("\n");
     assert.match(lines[0], /progress/);
     assert.equal(JSON.parse(lines.at(-1)).summary.inserted, sent);
   });

@@ -62,7 +62,7 @@ impl Runner {
                 let text = if required {
                     "Requests without a user are refused"
                 } else {
-                    "Requests without a user are allowed"
+                    "Requests without a user are allowed, except by nodes whose settings need one"
                 };
                 return self.output.answer("user", text, vec![("required", Json::Bool(required))]);
             }

@@ -63,7 +63,11 @@ impl Metadata {
         }
         apply(&mut rules, time, change)?;
         self.check_tokens(&rules, token_for.as_deref())?;
-        if rules.is_required && !rules.users.values().any(may_administer) {
+
+        // A port outside loopback needs users, also while the cluster does not.
+        let keeps_one = Feature::FirstUser.exists_at(self.level)
+            && self.access.users.values().any(may_administer);
+        if (rules.is_required || keeps_one) && !rules.users.values().any(may_administer) {
             return Err(invalid(
                 "no user would have the role 'cluster', so nobody could change users any more",
             ));
@@ -325,7 +329,7 @@ mod tests {
         let metadata = &mut at_level(5);
         assert_eq!(change(metadata, 1, create("eve", "read")), "OK");
         metadata.raise(6, Timestamp(1));
-        assert_eq!(change(metadata, 2, create("ada", "cluster")), "OK");
+        assert_eq!(change(metadata, 2, create("ada", "read")), "OK");
         assert!(!metadata.access().is_required);
 
         for name in ["eve", "ada"] {
@@ -334,6 +338,17 @@ mod tests {
         assert_eq!(change(metadata, 4, create("eve", "read")), "INVALID_ARGUMENT");
         assert_eq!(change(metadata, 5, create("ada", "cluster")), "OK");
         assert!(metadata.access().is_required);
+    }
+
+    #[test]
+    fn the_last_administrator_stays_also_while_users_are_optional() {
+        let metadata = &mut at_level(6);
+        assert_eq!(change(metadata, 1, create("ada", "cluster")), "OK");
+        assert_eq!(change(metadata, 2, AccessChange::Require(false)), "OK");
+        let delete = || AccessChange::DeleteUser { name: "ada".into() };
+        assert_eq!(change(metadata, 3, delete()), "INVALID_ARGUMENT");
+        assert_eq!(change(metadata, 4, create("bob", "cluster")), "OK");
+        assert_eq!(change(metadata, 5, delete()), "OK");
     }
 
     /// Below level 4 all users share one limit, as they do on replicas of release 0.1.1.

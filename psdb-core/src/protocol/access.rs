@@ -362,7 +362,7 @@ pub enum AccessRequest {
         known: u64,
         /// How long to wait for a newer one.
         wait: Duration,
-        /// What the node warns of, such as ports that others can reach without TLS.
+        /// What the node warns of, such as a certificate that expires.
         warnings: Vec<String>,
     },
     /// Returns all users and tokens with their hashes, for a backup.

@@ -4,6 +4,7 @@
 mod operations;
 
 use psdb_core::client::NamedRequest;
+use psdb_core::protocol::{AccessChange, Hidden, Right};
 use psdb_core::{Client, Cluster, Error, Result};
 
 use operations::{Call, DOCUMENTS, LONG_CHANGES, REQUESTS, Scope, TRANSACTIONS, open, state};
@@ -60,8 +61,12 @@ impl Trial {
     async fn begin(first: Call, between: Between) -> Trial {
         let builder = Cluster::builder().masters(1).workers(1).replicas(1).shards(2).seed(51);
         let cluster = builder.start().await.expect("starts");
-        let optional = psdb_core::protocol::AccessChange::Require(false);
+        let optional = AccessChange::Require(false);
         cluster.client().change_access(optional).await.expect("any user may be the first");
+        let (password, rights) = (Hidden("hash".into()), [Right::parse("cluster").expect("one")]);
+        let root =
+            AccessChange::CreateUser { name: "root".into(), password, rights: rights.into() };
+        cluster.client().change_access(root).await.expect("any other user may be deleted");
         let prepared = first.prepare(&cluster.client()).await;
         let result = first.run(&keyed(&cluster.client(), false), prepared).await;
         let result = result.unwrap_or_else(|error| panic!("{first:?}: {error}"));

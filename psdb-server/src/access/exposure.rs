@@ -100,8 +100,9 @@ impl Exposure {
         };
         Err(Error::Unauthenticated {
             reason: format!(
-                "{reason}: log in with a password or a token. If the cluster has no users yet, \
-                 start its nodes with --insecure until it has (docs/security.md)"
+                "{reason}: log in with a password or a token. A new cluster gets its first user from \
+                 'psdb-server init', and a running one while its nodes have --insecure \
+                 (docs/security.md)"
             ),
         })
     }

@@ -33,7 +33,8 @@
 //!   database by its id; a receipt can belong to a database; a lower retention drops single records
 //!   of a feed; the log has the jumps of the clock; requests have envelopes; pages are compressed,
 //!   and arrays of floats packed.
-//! - Level 6: an expiry refuses writes whose time it cannot read.
+//! - Level 6: an expiry refuses writes whose time it cannot read; the first user makes users
+//!   required.
 //!
 //! Invariant: the level of a group never falls.
 //!

@@ -70,7 +70,8 @@ pub enum Feature {
     Search,
     /// An expiry refuses writes whose time it cannot read unambiguously.
     CheckedExpiry,
-    /// The first user makes users required, unless they were made optional before.
+    /// The first user makes users required, unless they were made optional before, and the last
+    /// administrator stays.
     FirstUser,
     /// All that every running node has.
     Base,
