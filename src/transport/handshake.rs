@@ -56,8 +56,8 @@ pub fn check_protocol(other: &str, protocol: u32, version: &str) -> Result<(), S
         return Ok(());
     }
     Err(format!(
-        "{other} runs psdb {version}, which cannot work with psdb {VERSION}; stop all nodes and \
-         start all with the newer release, and build Rust and Python programs with it"
+        "{other} runs psdb {version}, which cannot work with psdb {VERSION}; the shell and programs \
+         need the release of the nodes, and to upgrade those, stop all nodes and start all again"
     ))
 }
 

@@ -149,11 +149,11 @@ impl Command {
     }
 
     /// Whether the command is about the whole cluster, and succeeds in one that has no database.
+    /// `list` does not count, because a script asks it whether to create the first one.
     pub(crate) fn reports_on_cluster(&self) -> bool {
         match self {
             Command::Snapshot(command) | Command::Stale(_, command) => command.reports_on_cluster(),
             Command::Status { .. }
-            | Command::List
             | Command::Workers
             | Command::Masters
             | Command::Shards { .. }

@@ -130,17 +130,31 @@ impl Runner {
     }
 }
 
-/// Refuses a `status` of a directory that exists, but has no database. Opening would create one, so
-/// a disk that is not mounted would look healthy.
+/// Refuses a single command that would succeed on a new, empty database, although the user means
+/// another one: a variable may be missing, or a disk may not be mounted.
 pub(crate) fn check_has_data(command: &Command, location: &DataLocation) -> Done {
-    let (Command::Status { .. }, DataLocation::Directory(path)) = (command, location) else {
-        return Ok(());
+    let is_unused = |path: &Path| {
+        let lacks = |name: &&str| matches!(path.join(name).try_exists(), Ok(false));
+        path.is_dir() && ["identity", "wal", "groups"].iter().all(lacks)
     };
-    let lacks = |name: &&str| matches!(path.join(name).try_exists(), Ok(false));
-    if path.is_dir() && ["identity", "wal", "groups"].iter().all(lacks) {
-        return Err(no_data(path, "it is not a data directory; 'create NAME' makes it one"));
+    match (command, location) {
+        (
+            Command::Status { .. } | Command::Backup(Backup::Write { .. }),
+            DataLocation::Directory(path),
+        ) if is_unused(path) => {
+            Err(no_data(path, "it is not a data directory; 'create NAME' makes it one"))
+        }
+        (
+            Command::Status { .. }
+            | Command::Backup(Backup::Write { .. } | Backup::Restore { .. })
+            | Command::Import(Import { dry_run: false, .. }),
+            DataLocation::Memory,
+        ) => Err(Failure::usage(
+            "this command needs a database that outlasts it; add --data-dir DIR or --masters \
+             HOST:PORT",
+        )),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 fn no_data(directory: &Path, why: &str) -> Failure {

@@ -209,9 +209,10 @@ fn a_database_that_was_just_opened_is_healthy() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("kept");
     let kept = ["-o", "json", "--data-dir", path.to_str().expect("UTF-8"), "status"];
+    assert_eq!(run(&[kept[2], kept[3], "create", "a"], "").code, 0);
 
-    // In memory, in a new directory, in an existing one, and as a cluster.
-    for arguments in [&["-o", "json", "status"][..], &kept, &kept, &["-o", "json", "dev", "status"]]
+    // In memory, in a directory, and as a cluster.
+    for arguments in [&["-o", "json", "-c", "status"][..], &kept, &["-o", "json", "dev", "status"]]
     {
         let ran = run(arguments, "");
         let status = &ran.objects()[0]["status"];

@@ -69,7 +69,6 @@ fn a_report_on_a_missing_directory_fails() {
         "status",
         "status --check",
         "status --wait 1s",
-        "list",
         "workers",
         "masters",
         "shards",
@@ -82,6 +81,11 @@ fn a_report_on_a_missing_directory_fails() {
         assert!(ran.err.contains("typo: the directory does not exist"), "{command}: {}", ran.err);
     }
     assert_eq!(run(&["--data-dir", &empty, "status"], "").code, 3);
+    assert_eq!(run(&["--data-dir", &empty, "backup", &typo], "").code, 3);
+    for command in [&["status"][..], &["backup", &typo], &["restore", &typo], &["import", &typo]] {
+        let ran = run(command, "");
+        assert!(ran.code == 2 && ran.err.contains("--data-dir"), "{command:?}: {}", ran.err);
+    }
     assert_eq!(std::fs::read_dir(&empty).expect("it stays").count(), 0);
 }
 

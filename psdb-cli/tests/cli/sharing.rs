@@ -388,7 +388,7 @@ fn opening_waits_for_a_long_recovery_and_refuses_another_protocol() {
     }
     greet(&mut stream, psdb::transport::PROTOCOL + 1, true);
     let error = opening.join().unwrap().unwrap_err().to_string();
-    assert!(error.contains("runs psdb 9.9") && error.contains("the newer release"), "{error}");
+    assert!(error.contains("runs psdb 9.9") && error.contains("cannot work with"), "{error}");
 }
 
 /// After a fork, the child keeps the sockets of a killed owner open.
@@ -469,7 +469,7 @@ fn a_user_shares_and_keeps_a_directory_that_root_has_opened_first() {
 
     // An offline tool creates a log, and a killed root leaves its socket.
     fs::remove_dir_all(Path::new(&path).join("wal")).unwrap();
-    run(&["check", "--repair", &path], "");
+    run(&["check", "--repair", "--yes", &path], "");
     assert!(Path::new(&path).join("wal").exists());
     shell(&path).kill();
     assert!(inserts(USERS[0]).status.success());
@@ -501,7 +501,8 @@ fn root_follows_no_link_in_the_directory_of_a_user() {
         }
 
         let ran = run(&["--data-dir", &path, "create", "c"], "");
-        assert!(ran.code == 0 || ran.err.contains("is a link"), "{name}: {ran:?}");
+        let is_refused = ["is a link", "has not written"].iter().any(|it| ran.err.contains(it));
+        assert!(ran.code == 0 || is_refused, "{name}: {ran:?}");
         let found = fs::metadata(&secret).unwrap();
         assert_eq!((found.uid(), found.mode()), (0, mode), "{name} -> {target}");
         assert_eq!(fs::read_to_string(&secret).unwrap(), "of root", "{name} -> {target}");
