@@ -83,7 +83,7 @@ def test_wrong_arguments(films):
 @pytest.mark.parametrize(
     ("mistake", "said"),
     [
-        (lambda films: films.update("ran", {"$set": {"year": 1}}), r"no operator \$set"),
+        (lambda films: films.update("ran", {"$set": {"year": 1}}), r"\$set.*lambda|\$set.*year"),
         (lambda films: films.update(lambda f: True, {"year": 1}), "update_many"),
         (lambda films: films.find(sort="-year"), "descending"),
         (lambda films: films.find(sort=["year", "title"]), "several keys"),

@@ -38,7 +38,7 @@ def test_several_files_are_one_import(psdb_client: psdb.Client, tmp_path: Path) 
 def test_an_import_that_loses_rows_raises_with_its_report(
     psdb_client: psdb.Client, tmp_path: Path
 ) -> None:
-    (path := tmp_path / "a.ndjson").write_text('{"_id": "a"}\n{"_id": \n{"_id": "c"}\n')
+    (path := tmp_path / "a.ndjson").write_text('{"_id": "a"}\n{"_id": }\n{"_id": "c"}\n')
     rows = psdb_client.create("rows")
     assert rows.import_file(path, dry_run=True)["failed"] == 1
     with pytest.raises(psdb.PartlyDone, match="1 of 3 documents .* line 2") as partly:
@@ -59,7 +59,7 @@ def test_no_other_way_to_store_a_file_loses_rows(psdb_client: psdb.Client, tmp_p
     psdb_client.create("rows")
     with pytest.raises(psdb.Error, match="line 2"):
         psdb_client.from_file(path).insert_into("rows")
-    with pytest.raises(psdb.PartlyDone):
+    with pytest.raises(psdb.AlreadyExists):
         psdb_client.from_values([{"_id": "x"}, {"_id": "x"}]).insert_into("rows")
 
     # A document of BSON whose `_id` is "a".

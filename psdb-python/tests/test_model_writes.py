@@ -14,6 +14,7 @@ import psdb.aio
 import pydantic
 import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, field_validator, model_validator
+from pydantic.alias_generators import to_camel
 
 
 class TextFirst(BaseModel):
@@ -395,13 +396,26 @@ class Page:
     title: str | None = None
 
 
-def test_a_unique_index_sees_a_default_or_is_refused(psdb_client, raw):
+def test_a_unique_index_on_a_path_sees_the_default(psdb_client, raw):
+    for _ in range(2):
+        pages = psdb_client.create("pages", model=Page, unique=[("slug", "lang")], exist_ok=True)
+    psdb_client["pages"].insert({"_id": "a", "slug": "intro"})
+    with pytest.raises(psdb.UniqueViolation):
+        pages.insert(Page("intro"))
+    assert pages.get_by("slug,lang", ("intro", "en")) == Page("intro")
+
+    raw.create_index("lang", unique=True)
+    raw.insert({"_id": "a", "slug": "intro"})
+    with pytest.raises(psdb.AlreadyExists, match=r"drop_index\('lang'\)"):
+        psdb_client.create("notes", model=Page, unique=["lang"], exist_ok=True)
+    raw.drop_index("lang")
+    raw.with_model(Page).create_index("lang", unique=True)
+    assert raw.with_model(Page).upsert_by("lang", Page("other")) == "a"
+
+
+def test_a_unique_index_on_a_lambda_sees_the_default(raw):
     raw.insert({"_id": "a", "slug": "intro"})
     pages = raw.with_model(Page)
-    with pytest.raises(psdb.InvalidArgument, match="'lang' would not see .* lambda"):
-        pages.create_index("slug", "lang", unique=True)
-    with pytest.raises(psdb.InvalidArgument, match="would not see"):
-        psdb_client.create("others", model=Page, unique=["lang"])
     pages.create_index("title", unique=True)
 
     pages.create_index("slug", lambda p: p.lang, unique=True, name="address")
@@ -426,3 +440,227 @@ def test_an_index_without_the_default_answers_nothing_about_it(psdb_client, raw)
                 pages.get_by("address", ("intro", "en"))
             assert pages.get_by("address", ("intro", "de")) is None
     assert len(raw) == 1
+
+
+class Address(BaseModel):
+    zip: int
+    token: str = Field(default_factory=lambda: uuid.uuid4().hex)
+
+
+class User(BaseModel, frozen=True):
+    email: Annotated[str, pydantic.StringConstraints(to_lower=True)]
+    n: int = 0
+    admin: bool = False
+    homes: list[Address] = []
+    settings: pydantic.Json[dict] | None = None
+
+
+def test_every_write_stores_what_the_model_makes_of_the_values(raw):
+    users = raw.with_model(User)
+    users.create_index("email", unique=True)
+    given = {"email": "A@X", "n": "5", "admin": "false", "homes": [{"zip": "7"}], "settings": "{}"}
+    made = {"email": "a@x", "n": 5, "admin": False, "homes": [{"zip": 7}], "settings": "{}"}
+    for write in [
+        lambda: users.update("a", given),
+        lambda: users.with_key("k").update("a", given),
+        lambda: users.replace("a", given),
+        lambda: users.update_many(lambda u: True, given),
+        lambda: users.find_and_update(None, given),
+        lambda: users.upsert_by("email", given),
+        lambda: (raw.clear(), users.insert({"_id": "a", **given})),
+        lambda: (raw.clear(), users.insert_many([{"_id": "a", **given}])),
+    ]:
+        raw.replace("a", {"email": "a@x"}, upsert=True)
+        write()
+        assert body(raw) == made
+
+    for patch in lambda u: {"n": "6"}, lambda u: {"email": u.email.upper()}:
+        with pytest.raises(psdb.InvalidValue, match="would read the value"):
+            users.update("a", patch)
+    note = Record()
+    note.views = "3"
+    assert raw.get(raw.with_model(Record).insert(note))["views"] == 3
+    raw.with_model(Record).update("a", {"views": "4"})
+    assert raw.get("a")["views"] == 4
+
+
+def test_a_validator_with_changing_results_is_stored_once_or_refused(raw):
+    class Salted(BaseModel):
+        pw: Annotated[str, pydantic.AfterValidator(lambda it: it[36:] and it or f"{uuid.uuid4()}!")]
+
+    class Rehashed(BaseModel):
+        pw: Annotated[str, pydantic.AfterValidator(lambda it: f"h({it})")]
+
+    users = raw.with_model(Salted)
+    users.insert({"_id": "a", "pw": "plain"})
+    assert raw.get("a")["pw"] == users.get("a").pw != "plain"
+    with pytest.raises(psdb.InvalidValue, match="a retry would be another write"):
+        users.with_key("k").update("a", {"pw": "plain"})
+
+    users = raw.with_model(Rehashed)
+    assert raw.get(users.insert(Rehashed(pw="x")))["pw"] == "h(x)"
+    for write in [
+        lambda: users.insert({"pw": "x"}),
+        lambda: users.update("a", {"pw": "x"}),
+        lambda: users.replace("a", users.get("a")),
+    ]:
+        with pytest.raises(psdb.InvalidValue, match="changes it at each reading"):
+            write()
+
+
+@pytest.mark.parametrize(
+    ("field", "given", "cure"),
+    [
+        ((str, None), {}, "give the field a valid value"),
+        (pydantic.Json[dict], {"x": "{}"}, "in place of Json"),
+        (pydantic.SecretStr, {"x": "s"}, "annotate the field as str"),
+    ],
+)
+def test_the_refusal_of_an_object_names_the_cure(raw, field, given, cure):
+    model = pydantic.create_model("Model", x=field)
+    with pytest.raises(psdb.InvalidValue, match=cure):
+        raw.with_model(model).insert(model(**given))
+
+
+class Bounded(BaseModel):
+    n: int = Field(3, ge=0)
+    tags: list[str] = Field([], max_length=1)
+
+
+class Validated(BaseModel):
+    n: int = 3
+
+    @field_validator("n")
+    @classmethod
+    def is_in_stock(cls, n):
+        assert n >= 0
+        return n
+
+
+@pytest.mark.parametrize("model", [Bounded, Validated])
+@pytest.mark.parametrize("how", ["update", "upsert", "find_and_update", "update_many", "key"])
+def test_concurrent_writes_keep_a_constraint(model, how):
+    async def check():
+        async with await psdb.aio.memory() as client:
+            stock = await client.create("stock", model=model)
+            if how != "upsert":
+                await stock.insert({"_id": "a"})
+
+            async def take(key):
+                less = lambda s: {"n": s.n - 1}  # noqa: E731
+                if how == "key" and model is Validated:
+                    write = lambda tx: stock.within(tx).update("a", less)  # noqa: E731
+                    return await client.with_key(key).run_transaction(write)
+                if how in ("find_and_update", "update_many"):
+                    return await getattr(stock, how)(lambda s: True, less)
+                target = stock.with_key(key) if how == "key" else stock
+                return await target.update("a", less, upsert=how == "upsert")
+
+            ends = await asyncio.gather(*map(take, "abcdefgh"), return_exceptions=True)
+            assert [type(it) for it in ends if isinstance(it, Exception)] == [psdb.InvalidValue] * 5
+            assert (await stock.get("a")).n == 0
+
+    asyncio.run(check())
+
+
+def test_the_database_checks_bounds_and_a_retry_has_the_first_result(psdb_client, raw):
+    raw.insert_many([{"_id": "a", "n": 1}, {"_id": "b", "n": 2, "tags": ["x"]}])
+    stock = raw.with_model(Bounded)
+    for _ in range(2):
+        assert stock.with_key("k").update("a", lambda s: {"n": s.n - 1}, returning="new").n == 0
+    with pytest.raises(psdb.InvalidValue, match=r"requires len\(tags\) <= 1 on document 'b'"):
+        stock.update("b", lambda s: {"tags": [*s.tags, "y"]})
+    with pytest.raises(psdb.PartlyDone, match="requires n >= 0 on document 'a'") as raised:
+        stock.update_many(lambda s: True, lambda s: {"n": s.n - 1})
+    assert raised.value.details["changed"] == 1 and [it.n for it in stock] == [0, 1]
+
+    stock = raw.with_model(Validated)
+    with pytest.raises(psdb.InvalidArgument, match="if_version, or .* client.with_key"):
+        stock.with_key("l").update("b", lambda s: {"n": s.n - 1})
+    for _ in range(2):
+        stock.with_key("l").update("b", lambda s: {"n": s.n - 1}, if_version=2)
+    with psdb_client.transaction() as tx:
+        stock.within(tx).update_many(lambda s: True, lambda s: {"n": s.n + 1})
+        assert stock.within(tx).find_and_update(None, lambda s: {"n": s.n + 1}).n == 2
+        tx.abort()
+    assert [it.n for it in stock] == [0, 0]
+
+
+@pytest.mark.parametrize("call", ["find_and_update", "update_many"])
+def test_the_filter_and_the_patch_of_a_checked_write_share_parameters(raw, call):
+    raw.insert({"_id": "a", "start": 0, "end": 9})
+    write, filter = getattr(raw.with_model(Span), call), "lambda s: s['end'] == end"
+    assert write(filter, "lambda s: {'end': to}", parameters={"end": 9, "to": 8})
+    assert write(filter, {"start": 1}, parameters={"end": 8})
+    assert body(raw) == {"start": 1, "end": 8}
+
+
+def test_an_upsert_by_an_index_is_checked_again_after_a_concurrent_write(raw):
+    meanwhile = []
+
+    class Interrupted(Span):
+        name: str
+
+        @model_validator(mode="after")
+        def interrupt(self):
+            while meanwhile:
+                raw.update("a", meanwhile.pop())
+            return self
+
+    raw.create_index("name", unique=True)
+    spans = raw.with_model(Interrupted)
+    spans.insert({"_id": "a", "name": "x", "start": 0, "end": 9})
+    assert spans.upsert_by("name", {"name": "x", "start": "1"}) == "a"
+    meanwhile.append({"end": 2})
+    with pytest.raises(psdb.InvalidValue, match="ends too early"):
+        spans.upsert_by("name", {"name": "x", "start": 5})
+    assert body(raw) == {"name": "x", "start": 1, "end": 2}
+
+
+class Camel(BaseModel, alias_generator=to_camel, populate_by_name=True):
+    user_name: str = ""
+    paid_cents: int = 0
+
+
+class Migrated(BaseModel):
+    paid_cents: int = 0
+
+    @model_validator(mode="before")
+    @classmethod
+    def upgrade(cls, stored):
+        return {"paid_cents": stored.get("balance", 0), **stored}
+
+
+@pytest.mark.parametrize(("model", "old"), [(Camel, "paid_cents"), (Migrated, "balance")])
+def test_a_write_by_filter_spares_a_document_that_reads_otherwise(raw, model, old):
+    raw.insert({"_id": "a", old: 100})
+    accounts = raw.with_model(model)
+    accounts.insert_many({"_id": f"b{n}", "paid_cents": 0} for n in range(250))
+    for write in [
+        lambda: accounts.delete_many(lambda a: a.paid_cents == 0),
+        lambda: accounts.find_and_delete(lambda a: a.paid_cents == 0),
+        lambda: accounts.update_many(lambda a: not a.paid_cents, {"paid_cents": 1}),
+        lambda: accounts.find_and_update(lambda a: not a.paid_cents, {"paid_cents": 1}),
+    ]:
+        with pytest.raises(psdb.InvalidValue, match=r"'a' matches .* replace\(id, get\(id\)\)"):
+            write()
+    accounts.replace("a", accounts.get("a"))
+    assert accounts.find_and_delete(lambda a: a.paid_cents == 0).paid_cents == 0
+    assert accounts.delete_many(lambda a: a.paid_cents == 0) == 249
+    assert [it.paid_cents for it in accounts] == [100]
+
+
+def test_a_patch_and_a_unique_index_do_not_miss_a_name_of_python(raw):
+    class Named(Camel):
+        user_name: str
+
+    raw.insert({"_id": "a", "user_name": "ada", "paid_cents": 100})
+    accounts = raw.with_model(Named)
+    with pytest.raises(psdb.InvalidArgument, match="does not see documents such as 'a'"):
+        accounts.create_index("user_name", unique=True)
+    more = accounts.update("a", lambda a: {"paid_cents": a.paid_cents + 1}, returning="new")
+    assert more.paid_cents == 101
+    accounts.replace("a", more)
+    accounts.create_index("user_name", unique=True)
+    accounts.insert_many(Named(user_name=str(n)) for n in range(100))
+    assert "scan" not in str(accounts.explain(lambda a: a.user_name == "ada"))

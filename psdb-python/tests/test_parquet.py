@@ -133,8 +133,9 @@ def test_text_keeps_what_a_number_would_lose(rows: psdb.Database[Any], tmp_path:
 def test_a_row_that_is_too_large_fails_alone(rows: psdb.Database[Any], tmp_path: Path) -> None:
     words = pa.DictionaryArray.from_arrays([0] * 201, ["x" * 2**20])
     pq.write_table(pa.table({"l": pa.ListArray.from_arrays([0, 200, 201], words)}), tmp_path / "a")
-    with pytest.warns(psdb.SkippedWarning, match="larger than the limit"):
-        assert rows.import_file(tmp_path / "a")["inserted"] == 1
+    with pytest.raises(psdb.PartlyDone, match="larger than the limit"):
+        rows.import_file(tmp_path / "a")
+    assert len(rows) == 1
 
 
 def test_what_is_not_read_is_named(rows: psdb.Database[Any], tmp_path: Path) -> None:

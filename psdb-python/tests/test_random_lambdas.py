@@ -27,6 +27,7 @@ COUNT = int(os.environ.get("PSDB_LAMBDAS", 1200))
 SEED = int(os.environ.get("PSDB_SEED", 35))
 INDEXES = ["year", "rating", "title", "tags", "at", "day", "price", "color", "owner", "made.city"]
 RAISED = "raised"
+UNREADABLE = "the model could not read it"
 
 
 def converted(value, name, leaf):
@@ -140,7 +141,7 @@ class Films:
     """The same films in Python and in two databases."""
 
     def __init__(self, rng, db, number, films, model):
-        self.rng, self.db = rng, db
+        self.rng, self.db, self.model = rng, db, model
         is_aliased = model and issubclass(model, pydantic.BaseModel)
         self.name = lambda name: name.upper() if is_aliased and name != "_id" else name
 
@@ -164,7 +165,11 @@ class Films:
         film = self.rng.choice(self.objects)
         changes = [it for _, it in results(*functions, [film])]
         before = self.db[databases[0].name].get(at_path(film, "_id"))
-        yield self.fields(before | converted(changes[0], self.name, same)) if changes else RAISED
+        emptied = {name for change in changes for name, it in change.items() if it is None}
+        if self.model and emptied - {"end", "made", "minutes"}:
+            yield UNREADABLE
+        else:
+            yield self.fields(before | converted(*changes, self.name, same)) if changes else RAISED
         for films in databases:
             with self.db.transaction() as tx:
                 try:
@@ -172,6 +177,8 @@ class Films:
                     after = self.fields(tx[films.name].get(before["_id"]))
                 except psdb.LambdaRaised:
                     after = RAISED
+                except psdb.InvalidValue:
+                    after = UNREADABLE
                 tx.abort()
             yield after
 

@@ -19,7 +19,7 @@ from ._lambdas import (
     translate_step,
 )
 from ._lambdas.parameters import sent_parameters
-from ._model_checks import check_patch_alone, read_again, traits
+from ._model_checks import check_patch_alone, converted_document, traits
 from ._names import ANY_VALUE, stored_path, unseen_values, with_stored_names
 from ._native import known_text, path_names, path_texts, stored
 from ._values import own_time_text
@@ -44,9 +44,6 @@ Patch: TypeAlias = Mapping[str, object] | Callable[[T], Mapping[str, object]] | 
 IndexKey: TypeAlias = Lambda[T] | tuple[Lambda[T], ...] | list[str]
 # The text of a lambda with the values of its parameters.
 Text: TypeAlias = tuple[str, dict[str, object] | None]
-
-
-_OPERATORS = frozenset("$set $unset $inc $mul $min $max $push $pull $addToSet $rename".split())
 
 
 class Change(NamedTuple):
@@ -125,6 +122,17 @@ def index_fields(key: IndexKey[Any], model: type | None, unique: bool = False) -
     return [_index_field(it, model, unique) for it in keys]
 
 
+def index_name(key: IndexKey[Any], model: type | None) -> str | None:
+    """The name that paths give to a unique index, if one has to become a lambda for its default."""
+    keys = key if isinstance(key, tuple | list) else [key]
+    paths = [
+        stored_path(model, it, False) for it in keys if isinstance(it, str) and not is_lambda(it)
+    ]
+    if len(paths) < len(keys) or not any(unseen_values(model, path_names(it)) for it in paths):
+        return None
+    return ",".join(path_texts(path_names(it))[0] for it in paths)
+
+
 def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
     if not isinstance(key, str) or is_lambda(key):
         text, values = translate(key, model, (), "index", lasting=True)
@@ -132,12 +140,9 @@ def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
 
     path = stored_path(model, key)
     unseen = [] if model is None else unseen_values(model, path_names(path))
-    if model and unique and unseen:
-        raise InvalidArgument(
-            f"a unique index on the path {key!r} would not see the documents that lack it, for "
-            f"which {model.__name__} has a default or an alias; give a lambda that returns this "
-            "attribute, as in create_index(lambda d: d.name, unique=True, name=...)"
-        )
+    if unique and unseen:
+        text, defaults = read_path((key,), False, model, (), "index")[0]
+        return keeping_defaults(text), defaults
     # Only a lambda can read a field under several names.
     return read_path((key,), False, model, (), "index")[0] if ANY_VALUE in unseen else (path, None)
 
@@ -151,12 +156,12 @@ def rule(function: Lambda[Any], model: type | None, by_text: bool = False) -> Te
     return translate(function, model, (), purpose, lasting=True)
 
 
-def document(given: object, model: type | None) -> object:
-    """Returns a document to store. One that its model could not read again is refused."""
+def document(given: object, model: type | None, has_key: bool) -> object:
+    """Returns a document to store, with the values that its model makes of the given ones."""
     fields = _stored_document(given, model)
-    if model is not None and isinstance(fields, dict):
-        read_again(model, fields)
-    return fields
+    if model is None or model is dict or not isinstance(fields, dict):
+        return fields
+    return converted_document(model, given, fields, has_key)
 
 
 def _stored_document(given: object, model: type | None) -> object:
@@ -176,11 +181,7 @@ def fields_to_set(given: object, model: type | None) -> Any:
     """Returns the fields of a patch under their stored names. Refuses what a model cannot read."""
     # The test for an abstract class is slow.
     if type(given) is not dict and not isinstance(given, Mapping):
-        return document(given, model) if model else given
-    if not _OPERATORS.isdisjoint(given):
-        name = min(_OPERATORS.intersection(given))
-        example = 'lambda d: {"n": d["n"] + 1}'
-        raise InvalidValue(f"PSDB has no operator {name}; give the fields, or one like {example}")
+        return document(given, model, False) if model else given
     if model is None or model is dict:
         return given
     return check_patch_alone(model, with_stored_names(given, model))

@@ -64,7 +64,7 @@ def _convert(path: str, start: bytes, copy: object) -> None:
                 for batch in batches:
                     batch.validate(full=True)
                     writer.write_batch(batch)
-    except pyarrow.ArrowException as error:
+    except (pyarrow.ArrowException, OSError) as error:
         raise InvalidArgument(f"{path}: the Arrow file cannot be read: {error}") from error
 
 

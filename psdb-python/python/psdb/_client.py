@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Self, TypeVar, Unpack, overload
 
 from . import _native
-from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, several
+from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, index_name, several
 from ._database import Database
 from ._files import ImportOptions, import_options
 from ._keys import native_key
@@ -21,7 +21,7 @@ from ._reports import (
     RestoreReport,
     Status,
 )
-from ._runner import need_async, need_blocking, nothing
+from ._runner import Steps, need_async, need_blocking, nothing, run_steps
 from ._transaction import Scope, Snapshot, Transaction, run_until_it_counts
 from ._users import Users
 
@@ -77,10 +77,22 @@ class Client(Scope):
         """
         database: Database[Any] = Database(self._run, self._client, name, model)
         indexes = [index_fields(key, model) for key in several(index)]
-        uniques = [index_fields(key, model, True) for key in several(unique)]
+        # Only `create_index` can give a lambda the name of a path.
+        keys = [(key, index_name(key, model)) for key in several(unique)]
+        uniques = [index_fields(key, model, True) for key, named in keys if not named]
         databases = _native.Databases(self._client)
         call = databases.create(name, indexes, uniques, shards, deny_full_scan, exist_ok)
-        return self._run(call, lambda _: database)
+
+        def steps() -> Steps[None]:
+            yield call
+            unkeyed = database._with(self._client.for_preview())
+            for key, named in keys:
+                if named:
+                    yield from unkeyed._create_index(several(key), None, True)
+                elif exist_ok and unkeyed._writes:
+                    yield from unkeyed._writes.check_indexed(several(key))
+
+        return run_steps(self._run, steps(), lambda _: database)
 
     def databases(self) -> list[DatabaseInfo]:
         """Lists the databases that this user may read."""

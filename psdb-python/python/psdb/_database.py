@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overlo
 
 from . import _arguments, _native
 from ._arguments import (
+    Change,
     Id,
     Lambda,
     Metric,
@@ -23,6 +24,7 @@ from ._arguments import (
     feed_filter,
     fields_to_set,
     index_fields,
+    index_name,
     moment,
     query,
     ranked,
@@ -102,7 +104,7 @@ class Database(Generic[T]):
 
     def insert(self, document: T) -> str:
         """Inserts a document, and returns its `_id`. One without an `_id` gets a new one."""
-        fields = _arguments.document(document, self._model)
+        fields = _arguments.document(document, self._model, self._client.has_key())
         return self._run(self._documents.insert(fields), str)
 
     def insert_many(
@@ -114,7 +116,7 @@ class Database(Generic[T]):
         `atomic`, all are inserted or none. `drop_metadata` is for documents that were read: they
         keep their `_id`, and get a new version and new times.
         """
-        checked = documents_in(documents, self._model, drop_metadata)
+        checked = documents_in(documents, self._model, drop_metadata, self._client.has_key())
         call = self._documents.insert_many(checked, atomic)
         return self._run(call, list)
 
@@ -127,7 +129,7 @@ class Database(Generic[T]):
         """
         if self._client.has_key():
             raise InvalidArgument("a stream is many writes, so it takes no key; use insert_many")
-        checked = documents_in(documents, self._model, drop_metadata)
+        checked = documents_in(documents, self._model, drop_metadata, False)
         return Stream(self._documents, checked).run(self._run)
 
     @overload
@@ -307,7 +309,8 @@ class Database(Generic[T]):
         write, taken = change(self._model, "update", patch, parameters, unset, returning=returning)
         first = query(self._model, filter, None, sort, descending, taken=taken)
         if self._writes:
-            return run_steps(self._run, self._writes.update_matching(first, write, True), self._written)
+            steps = self._writes.write_first(filter, first, write)
+            return run_steps(self._run, steps, self._written)
         return self._run(self._documents.write_first(first, write), self._written)
 
     def find_and_delete(
@@ -320,6 +323,9 @@ class Database(Generic[T]):
     ) -> T | None:
         """Deletes the first document that matches, and returns it."""
         first = query(self._model, filter, parameters, sort, descending)
+        if self._writes:
+            steps = self._writes.write_first(filter, first, Change("delete"))
+            return run_steps(self._run, steps, self._written)
         write, _ = change(None, "delete")
         return self._run(self._documents.write_first(first, write), self._written)
 
@@ -336,7 +342,7 @@ class Database(Generic[T]):
         write, taken = change(self._model, "update", patch, parameters, unset)
         matching = query(self._model, _given(filter), None, taken=taken)
         if self._writes:
-            steps = self._writes.update_matching(matching, write, False)
+            steps = self._writes.write_all(filter, matching, write)
             return run_steps(self._run, steps, counted)
         return self._run(self._documents.write_all(matching, write), counted)
 
@@ -344,6 +350,9 @@ class Database(Generic[T]):
         """Deletes all documents that match, one by one. Returns how many were deleted."""
         write, _ = change(None, "delete")
         matching = query(self._model, _given(filter), parameters)
+        if self._writes:
+            steps = self._writes.write_all(filter, matching, Change("delete"))
+            return run_steps(self._run, steps, counted)
         return self._run(self._documents.write_all(matching, write), counted)
 
     def clear(self) -> int:
@@ -680,20 +689,9 @@ class Database(Generic[T]):
         An index for `search` has as `text` its language, or "none". One for `nearest` has as
         `vector` the number of dimensions, or as `signs` if it is for `candidates`.
         """
-        keys, kind = index_fields(fields, self._model, unique), (text, vector, signs)
-
-        def call(by_text: bool = False) -> _native.Call:
-            rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
-            options = (name, unique, rule, background, kind)
-            return self._definitions().create_index(self.name, keys, *options)
-
-        def steps(first: _native.Call) -> Steps[Any]:
-            # The same call of release 0.1.2 may have created it, with another text for `only_if`.
-            with suppress(AlreadyExists):
-                return (yield first)
-            return (yield call(by_text=True))
-
-        return run_steps(self._run, steps(call()), _created)
+        kind = (text, vector, signs)
+        steps = self._create_index(fields, name, unique, only_if, background, kind)
+        return run_steps(self._run, steps, _created)
 
     def indexes(self) -> list[IndexInfo]:
         """Lists the indexes."""
@@ -882,6 +880,36 @@ class Database(Generic[T]):
 
     def _repr_html_(self) -> str | None:
         return self.pipeline().limit(100)._repr_html_()
+
+    def _create_index(
+        self,
+        fields: Sequence[Lambda[T]],
+        name: str | None,
+        unique: bool,
+        only_if: Lambda[T] | None = None,
+        background: bool = False,
+        kind: tuple[str | None, int | None, int | None] = (None, None, None),
+    ) -> Steps[Any]:
+        keys = index_fields(tuple(fields), self._model, unique)
+        of_paths = index_name(tuple(fields), self._model) if unique else None
+
+        def call(by_text: bool = False) -> _native.Call:
+            rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
+            options = (name or of_paths, unique, rule, background, kind)
+            return self._definitions().create_index(self.name, keys, *options)
+
+        if unique and self._writes:
+            yield from self._writes.check_indexed(fields)
+        # The same call of release 0.1.2 may have created it, with another text for `only_if`.
+        with suppress(AlreadyExists):
+            return (yield call())
+        try:
+            return (yield call(by_text=True))
+        except AlreadyExists as error:
+            if of_paths:
+                cure = f"call drop_index({name or of_paths!r}), and repeat this call"
+                error.args = (f"{error}; for one that sees the defaults of the model, {cure}",)
+            raise
 
     def _index(self, name: str) -> str:
         # An index can have any name, but by default it has that of its field.

@@ -18,7 +18,9 @@ _ARROW_CLASSES = ("Table", "RecordBatch", "RecordBatchReader")
 _METADATA = OWN_FIELDS - {"_id"}
 
 
-def documents_in(given: Any, model: type | None, drop_metadata: bool) -> Iterator[object]:
+def documents_in(
+    given: Any, model: type | None, drop_metadata: bool, has_key: bool
+) -> Iterator[object]:
     """Returns the documents to store, one by one."""
     if isinstance(given, Mapping):
         raise InvalidValue("this takes several documents; insert takes one")
@@ -33,7 +35,7 @@ def documents_in(given: Any, model: type | None, drop_metadata: bool) -> Iterato
         raise InvalidValue(f"a {type(given).__name__} has no rows; pass a DataFrame or dicts")
     if drop_metadata:
         documents = map(_without_metadata, documents)
-    return (_arguments.document(it, model) for it in documents)
+    return (_arguments.document(it, model, has_key) for it in documents)
 
 
 class Stream:

@@ -8,20 +8,21 @@ the document is read again without each of them.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 from uuid import UUID
 
 from . import _pydantic
+from ._conversions import Fields as Fields
+from ._conversions import check_unconverted, converted, read_patch, refusal, unstable
 from ._errors import InvalidValue
 from ._models import check_values, fields, is_model, reader
 from ._names import check_names
 from ._native import stored
 from ._pydantic import is_validated
 from ._values import OWN_FIELDS, OWN_TIMES, plain
-
-Fields = dict[str, Any]
 
 #: What a model may need of a document that is not stored yet.
 NEW_DOCUMENT: Fields = {"_id": str(UUID(int=0)), "_version": 1} | dict.fromkeys(
@@ -68,18 +69,61 @@ def traits(model: Any) -> Traits:
     )
 
 
-def refusal(reason: object) -> InvalidValue:
-    """The error of a write that a check has refused."""
-    return InvalidValue(f"nothing is stored: {reason}")
-
-
-def read_again(model: type, document: Fields) -> Any:
+def read_again(model: type, document: Fields, is_object: bool = False) -> Any:
     """Reads a document that is about to be stored. Raises `InvalidValue` if it does not fit."""
     try:
         return reader(model)(NEW_DOCUMENT | document)
     except InvalidValue as error:
         said = str(error).replace(f"the document {NEW_DOCUMENT['_id']!r}", "the document")
+        errors: Any = getattr(error.__cause__, "errors", list)()
+        if errors and errors[0]["type"] == "json_type":
+            said += "; annotate the field as T in place of Json[T], or give its text in a dict"
+        elif is_object:
+            said += (
+                "; a default and an assignment are not validated, so give the field a valid "
+                "value, or let its annotation allow this one, as in `str | None`"
+            )
         raise refusal(said) from error.__cause__
+
+
+def is_readable(model: type, document: Fields) -> bool:
+    """Whether a model reads a document."""
+    try:
+        return read_again(model, document) is not None
+    except Exception:
+        return False
+
+
+def converted_document(model: type, given: object, document: Fields, has_key: bool) -> Fields:
+    """Returns the fields to store for a whole document. Raises if it does not fit."""
+    is_object = is_model(type(given))
+    return converted(
+        model, document, lambda it: read_again(model, it, is_object), has_key, is_object
+    )
+
+
+def converted_patch(model: type, patch: Fields, has_key: bool) -> Fields:
+    """Returns the fields to store for a patch. A preview checks those that need the document."""
+
+    def read(values: Fields) -> Fields:
+        if values is not patch and not traits(model).relates_fields:
+            _check_values(model, values, values)
+        return read_patch(model, values)
+
+    return patch if _pydantic.sees_document(model) else converted(model, patch, read, has_key)
+
+
+def check_matches(model: type, function: Any, document: Fields) -> None:
+    """Refuses a document that matches a filter only as it is stored, and not as it is read."""
+    with contextlib.suppress(Exception):
+        if function(reader(model)(document)):
+            return
+    if any(document.get(name, _ABSENT) != it for name, it in _stable(model, document).items()):
+        raise refusal(
+            f"the document {document['_id']!r} matches the filter as it is stored, but not as "
+            f"{model.__name__} reads it; first store it in the present form with "
+            "replace(id, get(id))"
+        )
 
 
 def check_patch_alone(model: type, patch: Mapping[str, object]) -> Fields:
@@ -93,6 +137,10 @@ def check_patch_alone(model: type, patch: Mapping[str, object]) -> Fields:
 
 def check_patch_names(model: type, patch: object, old: Fields | None = None) -> None:
     """Refuses a patch with a name that the model lacks."""
+    if isinstance(patch, Mapping):
+        # The database refuses an operator such as `$inc`, and shows the lambda for it.
+        own = traits(model).names
+        patch = {n: it for n, it in patch.items() if n in own or not str(n).startswith("$")}
     try:
         check_names(patch, model, old)
     except InvalidValue as error:
@@ -109,7 +157,7 @@ def check_patch(
     before = {name: it for name, it in old.items() if name not in unset}
     after = before | {name: it for name, it in patch.items() if name not in unset}
     try:
-        read_again(model, after)
+        record = read_again(model, after)
     except InvalidValue:
         # A document that does not fit can be repaired field by field.
         if "_version" not in old or _reading(model, before) is not None:
@@ -124,14 +172,15 @@ def check_patch(
         for source, names in _sources(model, old).items():
             if source not in aliases and (missed := names & patch.keys()):
                 raise _hidden(model, old, min(missed), source)
+    check_unconverted(model, {name: it for name, it in patch.items() if name in after}, record)
 
 
 def fields_used(model: type, old: Fields) -> list[str]:
     """The fields of a document that a model does not store, and whose whole values it reads."""
-    reading = _reading(model, old)
-    if reading is None:
+    if _reading(model, old) is None:
         return []
 
+    reading = _stable(model, old)
     used = set(_sources(model, old))
     for field in fields(model).values():
         # Of several aliases the first counts, also if the next one has the same value.
@@ -143,7 +192,7 @@ def fields_used(model: type, old: Fields) -> list[str]:
     def is_whole(name: str) -> bool:
         value = old[name]
         parts = (old | {name: _without(value, it)} for it in value) if type(value) is dict else ()
-        return all(_reading(model, it) != reading for it in parts)
+        return all(_stable(model, it) != reading for it in parts)
 
     return sorted(filter(is_whole, used))
 
@@ -153,13 +202,24 @@ def check_reads_back(model: type, given: object, new: Fields, kept: Fields) -> N
     own = {name: it for name, it in kept.items() if name in OWN_FIELDS}
     others = [name for name in kept if name not in own and name not in new]
     is_object = not isinstance(given, Mapping)
-    alone = read_again(model, own | new)
-    if is_object and (path := _difference(given, alone, False)) is not None:
+    # A validator may need one of the kept fields.
+    needs_others = others and _reading(model, own | new) is None
+    base = kept if needs_others and _reading(model, kept | new) is not None else own
+    alone = read_again(model, base | new, is_object)
+    if not is_object:
+        # Given fields are converted already, unless they need the kept ones.
+        if given is new or base is kept:
+            check_unconverted(model, new, alone)
+    elif (path := _difference(given, alone, False)) is not None:
+        name = ".".join(map(str, path))
+        again = _reading(model, base | stored(alone))
+        if again != _reading(model, base | new):
+            raise unstable(model, name)
         raise refusal(
-            f"the field {'.'.join(map(str, path))!r} would be read as another value; give it the "
-            f"value that {model.__name__} makes of it"
+            f"the field {name!r} would be read as another value; give it the value that "
+            f"{model.__name__} makes of it, and tell the types of a union apart by a Literal field"
         )
-    if not others:
+    if not others or base is kept:
         return
 
     expected = _stable(model, own | new)
@@ -218,7 +278,7 @@ def _sources(model: type, document: Fields) -> dict[str, set[str]]:
 
 
 def _stable(model: type, document: Fields) -> Fields:
-    """A reading without the values that a validator makes anew each time, such as a random id."""
+    """A reading without the values that a validator makes again each time, such as a random id."""
     first, second = _reading(model, document) or {}, _reading(model, document) or {}
     return {name: it for name, it in first.items() if second.get(name, _ABSENT) == it}
 

@@ -1,31 +1,52 @@
 """The writes of a database that has a model. None leaves a document that the model misreads.
 
-    the arguments decide ───────────────────────────────► the write
+    the arguments or a guard in the lambda decide ──────► the write
     otherwise ─► preview: read, compute, check in Python ─► the write, if the document is unchanged
+
+One document is unchanged if it has the version of the preview. Several are read and written in a
+transaction.
 
 A replacement is sent as an update that sets all fields of the model and removes the ones that it
 supersedes. So the others stay, also those that a concurrent write adds.
 
 Invariant: with an idempotency key a request depends only on its arguments, so that a retry is the
-same write. It therefore has no condition from its preview.
+same write. It therefore has no condition from its preview, and is refused if it needs one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+import functools
+import re
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple, TypeVar
 
 from . import _model_checks as checks
 from . import _native
-from ._arguments import Change, Id, is_lambda
-from ._errors import InvalidArgument, InvalidValue, NotFound, VersionConflict
+from ._arguments import Change, Id, Text, is_lambda
+from ._conversions import refusal
+from ._errors import (
+    Error,
+    FailedPrecondition,
+    InvalidArgument,
+    InvalidValue,
+    LambdaRaised,
+    NotFound,
+    PartlyDone,
+    VersionConflict,
+)
+from ._lambdas.patches import GUARD, guarded
 from ._model_checks import Fields, traits
-from ._names import ANY_VALUE, unseen_values
+from ._names import ANY_VALUE, blind_reads, spare_path, stored_path, unseen_values
 from ._native import path_names, path_texts, stored
 from ._runner import Steps
 from ._values import OWN_FIELDS
 
 Query = tuple[Any, ...]
+W = TypeVar("W", bound=Callable[..., Steps[Any]])
+
+# How many checked documents one transaction writes.
+_BATCH = 100
 
 # No translated lambda has these names, and no parameter that it brings.
 _PAIR = "lambda _psdb_d: [_psdb_d, ({patch}\n)(_psdb_d)]"
@@ -34,6 +55,8 @@ _KEEPING = (
     " if _psdb_k not in {removed!r}}}, **({patch}\n)(_psdb_d)}}"
 )
 _BY_ID = "lambda _psdb_d: _psdb_d['_id'] == _psdb_id"
+_AMONG = "lambda _psdb_d: _psdb_d['_id'] in _psdb_ids and ({filter}\n)(_psdb_d)"
+_ONLY_NEW = {"'_version' not in _psdb_d": "the document was inserted meanwhile"}
 
 
 class _Preview(NamedTuple):
@@ -41,6 +64,21 @@ class _Preview(NamedTuple):
 
     old: Fields
     fields: Fields
+
+
+def _explaining_guards(write: W) -> W:
+    """Makes `InvalidValue` of the error with which a guard ends a write."""
+
+    @functools.wraps(write)
+    def steps(*arguments: Any) -> Steps[Any]:
+        try:
+            return (yield from write(*arguments))
+        except LambdaRaised as error:
+            if GUARD not in str(error):
+                raise
+            raise refusal(_said_by_guard(str(error))) from None
+
+    return steps  # type: ignore[return-value]
 
 
 class ModelWrites:
@@ -54,21 +92,18 @@ class ModelWrites:
         self.indexes: dict[str, list[str]] = {}
         self._documents = _native.Documents(client, name)
 
+    @_explaining_guards
     def update(self, id: Id, change: Change) -> Steps[Any]:
         """Updates one document."""
-        if not self._needs_preview(change, change.upsert):
-            return (yield self._documents.write_one(id, change.sent()))
-
-        def checked(preview: _Preview) -> Change:
-            self._check(preview, change)
-            return change
-
-        return (yield from self._write_unchanged(id, change, checked))
+        return (yield from self._update(id, self._converted(change)))
 
     def replace(self, id: Id, given: object, change: Change) -> Steps[Any]:
         """Replaces the fields of one document that the model reads."""
         model, known = self._model, traits(self._model)
         change = _with_own_conditions(change)
+        if isinstance(given, Mapping) and checks.is_readable(model, change.fields):
+            fields = checks.converted_document(model, given, change.fields, self._client.has_key())
+            change = change._replace(fields=fields)
         if change.function is None and not known.sees_others:
             checks.check_reads_back(model, given, change.fields, {"_id": stored(id)})
             return (yield self._documents.write_one(id, self._keeping(change, []).sent()))
@@ -94,42 +129,98 @@ class ModelWrites:
         unseen = self._keeping(change, [])
         return (yield from self._write_unchanged(id, change, checked, unseen))
 
-    def update_matching(self, matching: Query, change: Change, is_first: bool) -> Steps[Any]:
-        """Updates the first document that matches, or all. A preview checks them before."""
-        if self._needs_preview(change, False):
-            filter, sort, descending = matching[:3]
-            select = None if change.function is None else _pair(change)
-            limit = 1 if is_first else None
-            spec = (filter, sort, descending, 0, limit, select, False, change.parameters)
-            call, rest = self._reads().find(spec), None
-            while call:
-                rows, more, *_ = yield call
-                for row in rows:
-                    preview = _Preview(*row) if select else _Preview(row, change.fields)
-                    self._decide(lambda it: self._check(it, change), preview)
-                rest = rest or more
-                call = more and rest.fetch()
+    @_explaining_guards
+    def write_first(self, filter: object, matching: Query, change: Change) -> Steps[Any]:
+        """Updates or deletes the first document that matches."""
+        change, test = self._converted(change), self._test(filter, matching)
+        if not test and not self._needs_preview(change, False):
+            return (yield self._documents.write_first(matching, change.sent()))
+        if self._client.has_key():
+            # Other callers may take the first ones meanwhile.
+            yield from self._checked(self._reads(), test, matching, change)
+            return (yield self._documents.write_first(matching, change.sent()))
 
-        write = self._documents.write_first if is_first else self._documents.write_all
-        return (yield write(matching, change.sent()))
+        parameters = matching[7] or change.parameters
+        whole = _using("lambda d: d", parameters), None
+        first = (*matching[:3], 0, 1, whole, False, parameters)
+        change = change._replace(
+            function=change.function and _using(change.function, parameters),
+            parameters=change.function and parameters,
+            returning=change.returning or ("old" if change.kind == "delete" else "new"),
+        )
+        while rows := (yield self._reads().find(first))[0]:
+            old = rows[0]
+            if test:
+                checks.check_matches(self._model, test, old)
+            write = change._replace(if_version=old["_version"], if_created_at=old["_created_at"])
+            with suppress(VersionConflict, NotFound):
+                return (yield from self._update(old["_id"], write))
+        return None
+
+    def write_all(self, filter: object, matching: Query, change: Change) -> Steps[Any]:
+        """Updates or deletes all documents that match. Returns their count and the skipped ones."""
+        change, test = self._converted(change), self._test(filter, matching)
+        seen = None
+        if test or self._needs_preview(change, False):
+            seen, skipped = yield from self._checked(self._reads(), test, matching, change)
+        if seen is None or self._client.has_key() or self._is_in_transaction():
+            count, skipped = yield self._documents.write_all(matching, change.sent())
+        else:
+            count = yield from self._write_batches(test, matching, change, seen)
+
+        if skipped and GUARD in skipped[2]:
+            said = f"{_said_by_guard(skipped[2])} on document {skipped[1]!r}"
+            raise _partly(count, f"{skipped[0]} were not: {said}") if count else refusal(said)
+        return count, skipped
 
     def upsert_by(self, index: str, given: object, fields: Fields) -> Steps[Any]:
         """Updates or inserts the document that has these values of a unique index."""
         model, known = self._model, traits(self._model)
         change, is_object = Change("update", fields), not isinstance(given, Mapping)
         if is_object:
-            checks.check_reads_back(model, given, fields, {})
+            checks.check_reads_back(model, given, stored(given), {})
+        else:
+            change = self._converted(change)
+            fields = change.fields
         needs_preview = known.may_hide if is_object else self._needs_preview(change, True)
         keys = (yield from self._keys(index)) if needs_preview or self._may_be_blind(index) else []
         self._check_sees(index, keys, [_value_at(fields, key) for key in keys])
 
-        if needs_preview and keys:
+        def write(client: _native.Client) -> Steps[Any]:
             texts = (key if is_lambda(key) else path_texts(path_names(key))[1] for key in keys)
             calls = ", ".join(f"({text}\n)(_psdb_d)" for text in texts)
+            reads = _native.Documents(client.for_preview(), self._name)
             for values in (yield from self._computed(fields, f"lambda _psdb_d: [{calls}]", None)):
-                old = yield self._reads().get_by(index, values if len(keys) > 1 else values[0])
+                old = yield reads.get_by(index, values if len(keys) > 1 else values[0])
                 self._decide(lambda it: self._check(it, change), _Preview(old or {}, fields))
-        return (yield self._documents.upsert_by(index, fields))
+            return (yield _native.Documents(client, self._name).upsert_by(index, fields))
+
+        if not (needs_preview and keys):
+            return (yield self._documents.upsert_by(index, fields))
+        if self._client.has_key():
+            self._check_key(change)
+        elif self._needs_condition(change) and not self._is_in_transaction():
+            return (yield from self._atomically(write))
+        return (yield from write(self._client))
+
+    def check_indexed(self, keys: Iterable[object]) -> Steps[None]:
+        """Refuses a unique index on paths if a document has one only under its name in Python."""
+        for key in (it for it in keys if isinstance(it, str) and not is_lambda(it)):
+            names = path_names(stored_path(self._model, key, warns=False))
+            if not (spare := spare_path(self._model, names)):
+                continue
+            own, other = (path_texts(it)[1].split(": ", 1) for it in (names, spare))
+            filter = f"{own[0]}: ({own[1]}) is None and ({other[1]}) is not None", None
+            rows = []
+            # A database that denies full scans has no index for this yet.
+            with suppress(FailedPrecondition):
+                rows = (yield self._reads().find((filter, None, False, 0, 1, None, False, None)))[0]
+            if rows:
+                raise InvalidArgument(
+                    f"a unique index on {'.'.join(names)!r} does not see documents such as "
+                    f"{rows[0]['_id']!r}, which has {'.'.join(spare)!r}; first store them in the "
+                    "present form with replace(id, get(id))"
+                )
 
     def get_by(self, index: str, value: object) -> Steps[Any]:
         """Returns the document with this value of a unique index, or `None`."""
@@ -138,6 +229,119 @@ class ModelWrites:
             keys, values = (yield from self._keys(index)), stored(value)
             self._check_sees(index, keys, values if len(keys) > 1 else [values])
         return found
+
+    def _converted(self, change: Change) -> Change:
+        if not change.fields:
+            return change
+        fields = checks.converted_patch(self._model, change.fields, self._client.has_key())
+        return change._replace(fields=fields)
+
+    def _update(self, id: Id, change: Change) -> Steps[Any]:
+        if not self._needs_preview(change, change.upsert):
+            return (yield self._documents.write_one(id, change.sent()))
+
+        def checked(preview: _Preview) -> Change:
+            self._check(preview, change)
+            return change
+
+        return (yield from self._write_unchanged(id, change, checked))
+
+    def _test(self, filter: object, matching: Query) -> object:
+        """The function of a filter, if it can be false for the reading of a stored match."""
+        blind = callable(filter) and blind_reads(self._model)
+        return filter if blind and any(it in _filter(matching)[0] for it in blind) else None
+
+    def _checked(
+        self,
+        reads: _native.Documents,
+        test: object,
+        matching: Query,
+        change: Change,
+        seen: Mapping[str, object] = {},
+    ) -> Steps[tuple[dict[str, object], Any]]:
+        """Checks the matches that are not as they were `seen`. Returns them and the skipped."""
+        if self._client.has_key():
+            self._check_key(change)
+        select = None if change.function is None else _pair(change)
+        spec = (matching[0], None, False, 0, None, select, False, matching[7] or change.parameters)
+        needs_preview = self._needs_preview(change, False)
+
+        def check(preview: _Preview) -> None:
+            if test:
+                checks.check_matches(self._model, test, preview.old)
+            if needs_preview:
+                self._check(preview, change)
+
+        states: dict[str, object] = {}
+        call, rest = reads.find(spec), None
+        while call:
+            rows, more, skipped, *_ = yield call
+            for row in rows:
+                old, fields = row if select else (row, change.fields or {})
+                state = states[old["_id"]] = (old["_version"], old["_created_at"])
+                if seen.get(old["_id"]) != state:
+                    self._decide(check, _Preview(old, fields))
+            rest = rest or more
+            call = more and rest.fetch()
+        return states, skipped
+
+    def _write_batches(
+        self, test: object, matching: Query, change: Change, seen: dict[str, object]
+    ) -> Steps[int]:
+        """Writes the checked documents. Those that have changed since are checked again."""
+        (text, values), ids, count = _filter(matching), list(seen), 0
+
+        def write(client: _native.Client) -> Steps[Any]:
+            documents = _native.Documents(client, self._name)
+            yield from self._checked(documents, test, batch, change, seen)
+            return (yield documents.write_all(batch, change.sent()))
+
+        for start in range(0, len(ids), _BATCH):
+            parameters = {**(values or {}), "_psdb_ids": ids[start : start + _BATCH]}
+            batch = ((_AMONG.format(filter=text), parameters), *matching[1:])
+            try:
+                count += (yield from self._atomically(write))[0]
+            except Error as error:
+                if not count:
+                    raise
+                raise _partly(count, f"the next failed: {error}") from error
+        return count
+
+    def _atomically(self, write: Callable[[_native.Client], Steps[Any]]) -> Steps[Any]:
+        """Runs a preview and its write as a transaction, and again after a conflict."""
+        attempts = _native.Attempts(self._client)
+        try:
+            while True:
+                try:
+                    result = yield from write(attempts.transaction().client())
+                except Error:
+                    if (yield attempts.conclude(False)):
+                        raise
+                else:
+                    if (yield attempts.conclude(True)):
+                        return result
+        finally:
+            attempts.abort()
+
+    def _is_in_transaction(self) -> bool:
+        # A new transaction includes only a client that is outside of all.
+        return not _native.Transaction(self._client).client().includes(self._client)
+
+    def _needs_condition(self, change: Change) -> bool:
+        """Whether a concurrent write could make the result of a checked one invalid."""
+        if change.function is not None and change.checked is None:
+            return True
+        known, names = traits(self._model), change.checked or change.fields
+        is_whole = change.kind != "update" or not names or known.names.keys() <= set(names)
+        return known.relates_fields and not (is_whole and change.function is None)
+
+    def _check_key(self, change: Change) -> None:
+        if self._needs_condition(change) and change.if_version is None:
+            raise InvalidArgument(
+                f"{self._model.__name__} checks this write in Python, which is not atomic under an "
+                "idempotency key; write by id with if_version, or without the key in "
+                "client.with_key(key).run_transaction(...)"
+            )
 
     def _needs_preview(self, change: Change, may_insert: bool) -> bool:
         known = traits(self._model)
@@ -158,8 +362,9 @@ class ModelWrites:
             return check(preview) if isinstance(preview.fields, dict) else None
         except InvalidValue as error:
             if self._client.has_key():
+                said = str(error).removeprefix("nothing is stored: ")
+                error.args = (f"this attempt is refused, but an earlier one may be stored: {said}",)
                 error.outcome = "unknown"
-                error.add_note("an earlier attempt with this idempotency key may have been applied")
             raise
 
     def _write_unchanged(
@@ -170,12 +375,26 @@ class ModelWrites:
         unseen: Change | None = None,
     ) -> Steps[Any]:
         """Writes what `checked` makes of a preview, and begins again after a conflict."""
+        if self._client.has_key():
+            self._check_key(change)
         last = None
         while True:
             preview = yield from self._preview(id, change)
+            if preview and 0 < (change.if_version or 0) < preview.old.get("_version", 0):
+                # The database has a conflict for it, or the result of an earlier attempt.
+                return (yield self._documents.write_one(id, (unseen or change).sent()))
+
             write = (preview and self._decide(checked, preview)) or unseen or change
-            if not preview or "_version" not in preview.old or self._client.has_key():
+            is_new = not preview or "_version" not in preview.old
+            if self._client.has_key() or (is_new and not self._needs_condition(change)):
                 return (yield self._documents.write_one(id, write.sent()))
+            if not preview or is_new:
+                try:
+                    return (yield self._documents.write_one(id, _only_new(write).sent()))
+                except LambdaRaised as error:
+                    if not any(GUARD + it in str(error) for it in _ONLY_NEW.values()):
+                        raise
+                    continue
 
             state = (preview.old["_version"], preview.old["_created_at"])
             write = write._replace(
@@ -198,7 +417,8 @@ class ModelWrites:
             return _Preview(old or new, change.fields) if old or change.upsert else None
 
         filter = (_BY_ID, {"_psdb_id": new["_id"]})
-        spec = (filter, None, False, 0, None, _pair(change), False, change.parameters)
+        strict = not self._client.has_key()
+        spec = (filter, None, False, 0, None, _pair(change), strict, change.parameters)
         rows, _, skipped, _ = yield self._reads().find(spec)
         if not rows and not skipped and change.upsert:
             rows = yield from self._computed(new, _pair(change)[0], change.parameters)
@@ -229,8 +449,7 @@ class ModelWrites:
             if not any(name.startswith("$") or "." in name for name in change.fields):
                 unset = [path_texts([it])[0] for it in removed if it not in change.fields]
                 return change._replace(kind="update", unset=unset)
-            parameters = {"_psdb_new": change.fields}
-            change = change._replace(function="lambda d: _psdb_new", parameters=parameters)
+            change = _as_function(change)
         text = _KEEPING.format(removed=removed, patch=change.function)
         return change._replace(fields=None, function=text)
 
@@ -256,7 +475,7 @@ class ModelWrites:
                 raise InvalidArgument(
                     f"the unique index {index!r} does not see the documents that lack {key!r}, "
                     f"for which {self._model.__name__} has a default or an alias; drop the index, "
-                    "and create it through the model with a lambda for this field"
+                    "and create it through the model"
                 )
 
     def _reads(self) -> _native.Documents:
@@ -266,6 +485,39 @@ class ModelWrites:
 def _pair(change: Change) -> tuple[str, None]:
     """The lambda that returns a document with its patch."""
     return _PAIR.format(patch=change.function), None
+
+
+def _as_function(change: Change) -> Change:
+    if change.function is not None:
+        return change
+    parameters = {"_psdb_new": change.fields}
+    return change._replace(fields=None, function="lambda d: _psdb_new", parameters=parameters)
+
+
+def _only_new(change: Change) -> Change:
+    """The same write, which raises if its document is stored."""
+    change = _as_function(change)
+    return change._replace(function=guarded(str(change.function), _ONLY_NEW))
+
+
+def _using(text: str, parameters: Iterable[str] | None) -> str:
+    """The same lambda with all parameters of a call. The database refuses one that is not used."""
+    return f"lambda _psdb_d: ({text}\n)(_psdb_d) if True else [{', '.join(parameters or ())}]"
+
+
+def _filter(matching: Query) -> Text:
+    filter = matching[0]
+    return filter if isinstance(filter, tuple) else filter.step()[0]
+
+
+def _said_by_guard(raised: str) -> str:
+    return re.sub(r"['\"]( on document|$)", r"\1", raised.split(GUARD, 1)[1], count=1)
+
+
+def _partly(count: int, rest: str) -> PartlyDone:
+    error = PartlyDone(f"{count} documents were changed, and {rest}")
+    error.reason, error.outcome, error.details = "PARTLY_DONE", "unknown", {"changed": count}
+    return error
 
 
 def _value_at(value: Any, key: str) -> Any:

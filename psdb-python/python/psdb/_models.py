@@ -57,6 +57,8 @@ class Field(NamedTuple):
     default: Any = NO_DEFAULT
     #: Where it is read from, in that order, if its aliases name more than the stored name.
     places: tuple[Place, ...] = ()
+    #: Its name in Python, if it is read from there after all other places.
+    spare_name: str | None = None
 
 
 class _Mismatch(Exception):
@@ -98,6 +100,16 @@ def check_values(model: Any, document: dict[str, Any], names: Collection[str]) -
         raise InvalidValue(str(mismatch)) from mismatch.__cause__
 
 
+def read_field(model: Any, name: str, value: Any) -> Any:
+    """Reads the stored value of one field. It stays as it is if that needs the other fields."""
+    typed = _reader(fields(model)[name].annotation)
+    validate = _pydantic.field_validator(model, name) if is_validated(model) else typed
+    for prepare in (_copy, typed):
+        with contextlib.suppress(Exception):
+            return validate(prepare(value))
+    return value
+
+
 def is_model(cls: object) -> bool:
     """Whether the instances of `cls` are stored as objects with known fields."""
     is_root = is_a(cls, "pydantic.root_model", "RootModel")
@@ -122,7 +134,11 @@ def fields(model: Any) -> dict[str, Field]:
             is_computed = it.is_required() or it.default_factory
             default = _empty(it.default_factory) if is_computed else it.default
             annotation, places = hints.get(name, it.annotation), _places(model, name, stored)
-            found[name] = Field(stored, annotation, it.is_required(), default, places)
+            is_spare = (name,) not in (*places, (stored,)) and name not in stored_names(
+                model
+            ).values()
+            spare = name if is_spare and name in _pydantic.input_names(model, name) else None
+            found[name] = Field(stored, annotation, it.is_required(), default, places, spare)
         return found
 
     hints = _hints(model)
@@ -459,6 +475,8 @@ class _Validation:
                 continue
         try:
             return self._validated(value, last)
+        except InvalidValue:
+            raise
         except ValueError as error:
             raise _invalid(typing.cast(Any, error).errors()[0]) from error
 
@@ -470,6 +488,8 @@ class _Validation:
             try:
                 self._validated(document, way)
                 return
+            except InvalidValue:
+                raise
             except ValueError as error:
                 errors = typing.cast(Any, error).errors()
                 own = [it for it in errors if it["loc"] and it["loc"][0] in given]

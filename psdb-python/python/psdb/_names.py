@@ -16,7 +16,7 @@ from ._errors import FieldWarning, InvalidValue
 from ._models import NO_DEFAULT, fields, is_model, parts_of
 from ._native import path_names, path_texts
 from ._native import stored as stored_form
-from ._pydantic import extra
+from ._pydantic import extra, sees_document
 from ._values import OWN_FIELDS
 from ._warnings import warn
 
@@ -122,8 +122,7 @@ def check_names(value: Any, annotation: Any, old: Any = None) -> None:
 def unseen_values(annotation: Any, names: list[str]) -> list[object]:
     """What a model may read at a path of stored names in a document that has nothing there."""
     found: list[object] = []
-    models = [cls for cls, _ in _objects(annotation, 0) if is_model(cls)]
-    for field in (it for model in models for it in fields(model).values()):
+    for field in (it for model in _models_in(annotation) for it in fields(model).values()):
         if field.stored_name != names[0] or field.stored_name in OWN_FIELDS:
             continue
         value = None if field.default is NO_DEFAULT else stored_form(field.default)
@@ -132,6 +131,33 @@ def unseen_values(annotation: Any, names: list[str]) -> list[object]:
         found += [ANY_VALUE] * bool(field.places) + [value] * (value is not None)
         found += unseen_values(field.annotation, names[1:]) if names[1:] else []
     return found
+
+
+def spare_path(annotation: Any, names: list[str]) -> list[str] | None:
+    """The path of names in Python from which a model also reads a path of stored names."""
+    found = []
+    for name in names:
+        known = [it for model in _models_in(annotation) for it in fields(model).values()]
+        field = next((it for it in known if it.stored_name == name), None)
+        found.append((field and field.spare_name) or name)
+        annotation = field and field.annotation
+    return None if found == names else found
+
+
+@functools.lru_cache(maxsize=1024)
+def blind_reads(model: type) -> frozenset[str]:
+    """The texts in a filter that get a default or an old value where the model reads another."""
+    found, models = set(), [model]
+    for cls in models:  # It grows meanwhile.
+        for it in fields(cls).values():
+            if it.stored_name not in OWN_FIELDS and (it.spare_name or sees_document(cls)):
+                found.add(
+                    f"{it.stored_name!r}" if sees_document(cls) else f"get({it.stored_name!r}"
+                )
+            inside = layout(it.annotation)
+            inner = _models_in(it.annotation) + _models_in(inside and inside.others)
+            models += [other for other in inner if other not in models]
+    return frozenset(found)
 
 
 @functools.lru_cache(maxsize=1024)
@@ -176,6 +202,10 @@ def _layout(annotation: Any) -> Layout | None:
 
 
 _cached_layout = functools.lru_cache(maxsize=1024)(_layout)
+
+
+def _models_in(annotation: Any) -> list[Any]:
+    return [cls for cls, _ in _objects(annotation, 0) if is_model(cls)]
 
 
 def _objects(annotation: Any, depth: int) -> Iterator[tuple[Any, tuple[Any, ...]]]:

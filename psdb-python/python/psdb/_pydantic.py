@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Iterator, Mapping
+import math
+import sys
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from ._errors import InvalidValue
@@ -17,6 +19,14 @@ from ._values import is_dataclass, is_pydantic
 Place: TypeAlias = tuple[str | int, ...]
 
 _EARLY_FUNCTIONS = ("function-before", "function-wrap", "function-plain")
+_BOUNDS = {
+    "Ge": ("ge", "{} >= "),
+    "Gt": ("gt", "{} > "),
+    "Le": ("le", "{} <= "),
+    "Lt": ("lt", "{} < "),
+    "MinLen": ("min_length", "len({}) >= "),
+    "MaxLen": ("max_length", "len({}) <= "),
+}
 
 
 def is_validated(cls: Any) -> bool:
@@ -97,14 +107,39 @@ def may_change_input(model: Any) -> bool:
     return any(it.get("type") in _EARLY_FUNCTIONS or it.get("custom_init") for it in schemas)
 
 
-def checks_only_type(model: Any, name: str) -> bool:
-    """Whether a field has no constraint and no validator besides those of its annotation."""
+def bounds(model: Any, name: str) -> list[str] | None:
+    """The constraints of a field as conditions on `{}`; `None` if only Python can check one."""
     validators = model.__pydantic_decorators__.field_validators.values()
-    return not (
-        field_info(model, name).metadata
-        or any(name in it.info.fields or "*" in it.info.fields for it in validators)
-        or any(option.startswith("str_") for option in config(model))
-    )
+    if any(name in it.info.fields or "*" in it.info.fields for it in validators):
+        return None
+    if any(option.startswith("str_") for option in config(model)):
+        return None
+
+    found = []
+    for given in filter(None, field_info(model, name).metadata):
+        is_group = hasattr(given, "__is_annotated_types_grouped_metadata__")
+        for it in given if is_group else [given]:
+            attribute, condition = _BOUNDS.get(type(it).__name__, ("", ""))
+            limit: Any = getattr(it, attribute, None)
+            if type(limit) not in (int, float) or not math.isfinite(limit):
+                return None
+            found.append(f"{condition}{limit!r}")
+    return found
+
+
+@functools.lru_cache(maxsize=4096)
+def field_validator(model: Any, name: str) -> Callable[[Any], Any]:
+    """The validation of one field without the others, which pydantic does not offer."""
+    whole = model.__pydantic_core_schema__
+    own = next(it for it in _schemas(whole) if it.get("cls") is model and "schema" in it)
+    kinds = ("model-fields", "dataclass-args")
+    known = next(it["fields"] for it in _schemas(own) if it.get("type") in kinds)
+    known = known if isinstance(known, dict) else {it["name"]: it for it in known}
+
+    definitions = whole.get("definitions", [])
+    schema = {"type": "definitions", "schema": known[name]["schema"], "definitions": definitions}
+    validator: Any = sys.modules["pydantic_core"].SchemaValidator(schema, own.get("config"))
+    return lambda value: validator.validate_python(value)
 
 
 def _is_of_pydantic(function: object) -> bool:

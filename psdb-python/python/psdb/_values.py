@@ -230,6 +230,8 @@ def _array(value: Any) -> object:
 def _refuse(value: object) -> object:
     if isinstance(value, bytes | bytearray | memoryview):
         advice = "store a text, such as value.hex() or base64.b64encode(value).decode()"
+    elif hasattr(value, "get_secret_value"):
+        advice = "to store its plain text, annotate the field as str with Field(repr=False)"
     elif isinstance(value, timedelta):
         advice = "store value.total_seconds()"
     elif is_a(type(value), "numpy", "generic"):

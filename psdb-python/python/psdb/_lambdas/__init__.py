@@ -20,14 +20,15 @@ from collections.abc import Callable, Container, Iterator
 from types import FunctionType
 from typing import Any, TypeAlias
 
+from .._conversions import check_unconverted, read_patch
 from .._errors import InvalidQuery
-from .._model_checks import check_patch_alone, check_patch_names
+from .._model_checks import check_patch_alone, check_patch_names, traits
 from .._names import alias_table, layout, with_stored_names
 from .._native import known_text, path_names, path_texts
 from .fields import model_of, warn_of_unknown
 from .parameters import sent_text
 from .patch_values import known_values
-from .patches import renaming, skeleton
+from .patches import guarded, renaming, skeleton
 from .refusal import Refusal
 from .shapes import UNKNOWN, Row, Shape, Unknown, as_row, of_annotation
 from .text import Text, WithDefaults
@@ -98,8 +99,19 @@ def translate_patch(
     split = Translation.of(function).split
     check_patch_names(model, with_stored_names(skeleton(split.body, values), model))
     known = known_values(split, values, model)
-    names = None if known is None else [*check_patch_alone(model, known[0]), *known[1]]
-    return *text.bound(values, taken), names
+    patch, parameters = text.bound(values, taken)
+    if known is None:
+        return patch, parameters, None
+
+    given = check_patch_alone(model, known[0])
+    if not traits(model).relates_fields:
+        check_unconverted(model, given, read_patch(model, given))
+    conditions = {
+        it.format(f"_psdb_p[{name!r}]"): f"{model.__name__} requires {it.format(name)}"
+        for name, bounds in known[1].items()
+        for it in bounds
+    }
+    return guarded(patch, conditions) if conditions else patch, parameters, [*given, *known[1]]
 
 
 def keeping_defaults(text: str) -> str:

@@ -31,6 +31,8 @@ class FieldReader:
         #: Without types, a field has only its stored name and its default.
         self._has_types = has_types
         self._is_for_index = False
+        #: No index serves a patch, so it can look for a field under its name in Python too.
+        self._is_for_patch = False
 
     def finished(self) -> FieldReader:
         """Returns what a text needs, without the outside values that a writer has."""
@@ -83,6 +85,8 @@ class FieldReader:
 
     def _field(self, owner: Term, name: str, field: Field) -> Term:
         key = field.stored_name
+        if field.spare_name and self._is_for_patch and key not in OWN_FIELDS:
+            field = field._replace(places=(*(field.places or [(key,)]), (field.spare_name,)))
         text = f"{owner.text}[{key!r}]"
         # A document without the field is read with the default. PSDB's own fields are always there.
         is_own = key in OWN_FIELDS and owner is self._document

@@ -1,7 +1,8 @@
 """What is known of the values of a patch before it runs, so that most patches need no preview.
 
 A value is known if it does not depend on the document. A computed one is safe if it has the plain
-type of its field, as in `d.views + 1`, or adds known items to its list.
+type of its field, as in `d.views + 1`, or adds known items to its list. The bounds of such
+a field become conditions, which the database checks in the write.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from .._errors import InvalidValue
 from .._models import Field, fields
 from .._names import with_stored_names
 from .._native import stored
-from .._pydantic import checks_only_type, is_validated
+from .._pydantic import bounds, is_validated
 from .outside import Outside, Split
 
 _PLAIN = (bool, int, float, str)
@@ -29,8 +30,8 @@ class _Unknown(Exception):
 
 def known_values(
     function: Split, values: tuple[Any, ...], model: type
-) -> tuple[dict[str, Any], list[str]] | None:
-    """The values of a patch that can be checked now, and the names of its safe ones.
+) -> tuple[dict[str, Any], dict[str, list[str]]] | None:
+    """The values of a patch that can be checked now, and the bounds of its safe ones.
 
     Returns `None` if it has others. All names are stored ones.
     """
@@ -46,9 +47,9 @@ class _Patch:
         self._values = values
         self._model = model
 
-    def parts(self, body: ast.expr) -> tuple[dict[str, Any], list[str]]:
+    def parts(self, body: ast.expr) -> tuple[dict[str, Any], dict[str, list[str]]]:
         known: dict[str, Any] = {}
-        safe = []
+        safe = {}
         body = body if isinstance(body, ast.Dict) else ast.Dict([None], [body])
         for key, node in zip(body.keys, body.values, strict=True):
             if key is None:
@@ -61,12 +62,15 @@ class _Patch:
             try:
                 known[name] = self._known(node)
             except _Unknown:
-                field = self._plain_field(name)
+                field, conditions = self._plain_field(name)
+                safe[field.stored_name] = conditions
                 if typing.get_origin(field.annotation) is list:
                     known[name] = self._added(node, field)
-                elif self._fits(self._kind(node), field.annotation):
-                    safe.append(field.stored_name)
-                else:
+                    # The added items are checked as a list of their own.
+                    least = (int(it.split()[-1]) for it in conditions if ">=" in it)
+                    if len(known[name]) < max(least, default=0):
+                        raise
+                elif not self._fits(self._kind(node), field.annotation):
                     raise
         return with_stored_names(known, self._model), safe
 
@@ -82,13 +86,16 @@ class _Patch:
             raise _Unknown from None  # A lambda has more values than a document has.
         return value
 
-    def _plain_field(self, name: str) -> Field:
-        """A field that accepts every value of its annotation."""
+    def _plain_field(self, name: str) -> tuple[Field, list[str]]:
+        """A field that accepts every value of its annotation within its bounds, and these."""
         model, known = self._model, fields(self._model)
         name = next((own for own, it in known.items() if it.stored_name == name), name)
-        if name not in known or (is_validated(model) and not checks_only_type(model, name)):
+        if (
+            name not in known
+            or (found := bounds(model, name) if is_validated(model) else []) is None
+        ):
             raise _Unknown
-        return known[name]
+        return known[name], found
 
     def _read(self, node: ast.expr) -> Field | None:
         """The field of the document that an expression is."""

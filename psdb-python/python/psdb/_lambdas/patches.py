@@ -9,6 +9,9 @@ from typing import Any
 from .._names import alias_table, layout
 from .outside import Outside
 
+#: Begins the key that a guard misses. A lambda has no other way to raise an error with a message.
+GUARD = "psdb guard: "
+
 # Takes itself, an `alias_table`, a value, and the number of its layout.
 _RENAME = """lambda f, t, v, m: v if m is None
     else [f(f, t, x, m) for x in v] if type(v) in (list, tuple)
@@ -41,6 +44,17 @@ def with_stored_keys(node: ast.expr, model: type) -> ast.expr | None:
 def renaming(patch: str, table: str) -> str:
     """Returns the text that gives stored names to the value of `patch`."""
     return f"(lambda f, t, v: f(f, t, v, 0))({_RENAME}, {table}, {patch})"
+
+
+def guarded(patch: str, conditions: Mapping[str, str]) -> str:
+    """Returns a patch that raises unless the conditions hold. Each has its message.
+
+    They read the document as `_psdb_d`, and the result of the patch as `_psdb_p`.
+    """
+    tests = "".join(
+        f"{{}}[{GUARD + said!r}] if not ({it}) else " for it, said in conditions.items()
+    )
+    return f"lambda _psdb_d: (lambda _psdb_p: {tests}_psdb_p)(({patch}\n)(_psdb_d))"
 
 
 def skeleton(node: ast.expr, values: tuple[Any, ...]) -> Any:

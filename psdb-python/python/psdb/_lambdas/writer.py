@@ -116,6 +116,7 @@ class Writer(FieldReader):
         """Returns the draft of the whole lambda, and what a further step knows of its result."""
         self._document = self._declare(self._function.variables[0], argument_shape(model))
         self._is_for_index = purpose in ("index", "condition by text")
+        self._is_for_patch = purpose == "patch"
         head, node = f"lambda {self._document.text}", self._function.body
         if purpose == "result":
             self._results = set(_passed_on(node))

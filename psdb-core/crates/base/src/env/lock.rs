@@ -77,7 +77,7 @@ order_of_locks! {
 
     // The shell.
     ImportBatch: "The documents of an import that are not sent yet.",
-    ImportCopy: "What an import has read of a pipe.",
+    ImportCopy + DURING_IO: "What an import has read of a pipe, or a file that it reads in parts.",
     ImportRemarks: "What an import noticed about a file.",
     PartialFiles + DURING_IO: "The files that exports have not finished.",
 
