@@ -18,6 +18,8 @@
 //! Its `migrated/` has a database that has moved to another cluster, and one that is leaving.
 //! Its `search/` has a text index with version 1 of the analysis, and both kinds of vector indexes.
 //! Its `stemmed/` has directories and a backup that need the feature `stemmers`.
+//! `level-6/` has an expiry with the unit `auto` and its backup, and a cluster whose users are
+//! optional, and whose worker has lost writes in a repair.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -47,7 +49,7 @@ use std::time::Duration;
 use psdb_core::client::{FeedPlace, NamedRequest, Problem, Retention, TimeUnit};
 use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
-use psdb_core::protocol::{IndexState, ProblemKind};
+use psdb_core::protocol::{AccessChange, Hidden, IndexState, ProblemKind, Right};
 use psdb_core::raft::Offline;
 use psdb_core::shard::Shard;
 use psdb_core::{Cluster, Document, DocumentId, Error, GroupId, Timestamp};
@@ -503,5 +505,48 @@ async fn the_migrations_of_level_5_stay() -> Result<(), Error> {
     );
     cluster.close().await?;
     check_files(&directory);
+    Ok(())
+}
+
+/// It was killed after an undo had given `old` an unclear time again.
+#[tokio::test]
+async fn an_expiry_of_level_6_keeps_both_units() -> Result<(), Error> {
+    let place = unpack("level-6/expiry.tar.xz");
+    let directory = place.path().join("expiry");
+    let (stored, restored) = (Cluster::open(&directory).await?, Cluster::memory().await?);
+    restored.restore_from(place.path().join("backup")).await?;
+
+    for (cluster, unclear) in [(&stored, 1), (&restored, 0)] {
+        let offers = cluster.client().database("offers");
+        assert_eq!(offers.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Auto));
+        assert_eq!(offers.count("lambda d: d['ends'] == 'soon'").await?.count, unclear);
+        offers.insert_one(&json!({"ends": "2999-01-01"})).await.expect_err("it has no zone");
+        offers.insert_one(&json!({"ends": 1_500_000_000})).await?;
+        assert_eq!(offers.count_all().await?.count, 3);
+    }
+    stored.close().await?;
+    check_files(&directory);
+    Ok(())
+}
+
+/// `w1` has not started since its repair, which has dropped three of four insertions.
+#[tokio::test(start_paused = true)]
+async fn a_cluster_of_level_6_keeps_optional_users_and_learns_of_lost_writes() -> Result<(), Error>
+{
+    const WRITTEN: Timestamp = Timestamp(1_799_158_208_794);
+    let place = unpack("level-6/cluster.tar.xz");
+    let nodes = Nodes::start(&place.path().join("cluster"), WRITTEN).await;
+    let client = nodes.client();
+
+    let people = client.database("people");
+    assert_eq!(people.count_all().await?.count, 1);
+    assert!(people.constraints().await?.unique.iter().map(|it| it.is_ready).eq([false]));
+    people.create_index("mail").unique().await?;
+    people.insert_one(&json!({"mail": "a"})).await.expect_err("it is unique");
+
+    let (password, rights) = (Hidden("hash".into()), [Right::parse("read")?].into());
+    client.change_access(AccessChange::CreateUser { name: "eve".into(), password, rights }).await?;
+    assert!(!client.access().await?.is_required);
+    nodes.stop().await;
     Ok(())
 }
