@@ -1,5 +1,5 @@
-//! Proves that a repair drops writes only with consent, and that no unique index is ready afterwards
-//! while it accepts a value twice.
+//! Proves that a repair drops writes only with consent, and that no unique index is ready
+//! afterwards while it accepts a value twice.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -263,8 +263,13 @@ impl World {
             let client = client.with_timeout(left.max(Duration::from_millis(1)));
             for database in client.list_databases().await? {
                 let counted = client.database(&database.info.name).count_all().await;
-                // The application may delete databases at any time.
-                counted.map(drop).or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })?;
+                // The application may delete or move databases at any time.
+                match counted {
+                    Err(error) if !error.is_not_found() && error.new_address().is_none() => {
+                        return Err(error);
+                    }
+                    _ => {}
+                }
             }
         }
         Ok(())

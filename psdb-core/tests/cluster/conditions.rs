@@ -249,6 +249,8 @@ async fn no_change_is_refused_because_of_one_that_is_not_written() {
         let id = notes.insert_one(&json!({"n": 0})).await.expect("inserts").id;
         let hasty = cluster.client().with_timeout(Duration::from_millis(300)).database("notes");
 
+        // A replica that has not started yet would be on neither side.
+        cluster.settle(Duration::from_secs(30)).await.expect("settles");
         let statuses = cluster.shard_status(ShardId(0)).await;
         let (leader, followers): (Vec<&str>, Vec<&str>) = statuses
             .keys()

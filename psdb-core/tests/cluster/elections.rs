@@ -179,6 +179,6 @@ async fn a_master_that_does_not_know_an_order_is_called_older() {
 
     for refused in [client.move_leader(None, "master-2").await, client.finish_upgrade().await] {
         let Err(Error::NotReady { reason, .. }) = refused else { panic!("{refused:?}") };
-        assert!(reason.contains("older release"), "{reason}");
+        assert!(reason.contains("earlier release"), "{reason}");
     }
 }

@@ -220,7 +220,7 @@ async fn no_read_returns_the_documents_of_a_database_that_has_moved() {
         migration.switch().await.expect("switches");
 
         let one = "lambda d: d['email'] == '7@a.org'";
-        let stale = users.stale(Duration::from_millis(1));
+        let stale = users.stale_ok(Duration::from_millis(1));
         source.env().sleep(Duration::from_secs(1)).await;
         let read = |tx: Transaction| async move { tx.database("users").get(&user(0)).await };
         let watched = async {

@@ -264,7 +264,12 @@ pub(crate) async fn mixed_workload(world: World) {
     }
 
     // Clients that wait for an answer get one after the faults.
-    if let Err(error) = world.settle(RECOVERY).await {
+    let mut settled = world.settle(RECOVERY).await;
+    // A flip in a replica that knows no other yet ends its worker, perhaps only after the faults.
+    if settled.is_err() && has_flips && cluster.nodes().await.iter().any(|node| !node.running) {
+        settled = world.settle(RECOVERY).await;
+    }
+    if let Err(error) = settled {
         let problems = cluster.client().status().await.map(|status| status.problems);
         panic!("it does not work again after the faults: {error}: {problems:?}");
     }

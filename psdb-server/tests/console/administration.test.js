@@ -59,7 +59,7 @@ test("the first user has to administer, and then the console asks for a login", 
 
     await role("combobox").selectOption("cluster");
     await enter("Password again", PASSWORD);
-    await sees("Log in");
+    await role("button", "Log in").waitFor();
     await assert.rejects(request(fresh, "GET", "databases"), /401/);
     await logIn("ada");
     await sees("1 user");

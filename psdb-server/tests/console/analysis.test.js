@@ -128,7 +128,7 @@ test("each kind of step runs from an address, and only a click writes", () =>
   }));
 
 test("the results that are inserted are those of the pipeline on the screen", () =>
-  withPage(async ({ open, field, sees, press }) => {
+  withPage(async ({ open, role, field, sees, press }) => {
     const source = await createDatabase(server, '{"_id": "a"}');
     const [first, second] = [await createDatabase(server, ""), await createDatabase(server, "")];
     const steps = [
@@ -139,7 +139,7 @@ test("the results that are inserted are those of the pipeline on the screen", ()
     await sees("1 result");
 
     await field("Value").fill('{"_id": "x", "n": 2}');
-    await field("Database").fill(second.name);
+    await role("textbox", "Database").fill(second.name);
     await press("Insert the results…");
     await sees("Insert the results?");
     await press("Insert");

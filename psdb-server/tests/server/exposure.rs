@@ -1,7 +1,8 @@
 //! Proves that a port outside loopback needs TLS, and a user or a certificate, whatever the masters
 //! say or fail to say.
 //!
-//! A test that binds such a port runs in a network namespace of its own, which nothing else reaches.
+//! A test that binds such a port runs in a network namespace of its own, which nothing else
+//! reaches.
 
 use std::process::{Command, Output};
 use std::time::Duration;

@@ -32,7 +32,7 @@ async fn films_found(way: usize, films: &Database) -> Result<u64, Error> {
             let all: Vec<Document> = films.find(ALL).await?.try_collect().await?;
             all.len() as u64
         }
-        2 => films.stale_ok(Duration::from_secs(5)).count(ALL).await?.value.count,
+        2 => films.stale_ok(Duration::from_secs(5)).count(Some(ALL)).await?.value.count,
         3 => {
             let by_n = Summary::by("n", "lambda d: d['n']").count("films");
             let groups: Vec<Value> = films.pipeline().group(by_n).await?.try_collect().await?;

@@ -21,7 +21,7 @@ async fn a_database_that_has_moved_names_its_address_until_that_is_undone() {
     assert!(refused.exit == 4 && refused.out.contains("\"MOVED\""), "{}", refused.out);
     assert!(refused.out.contains("it has moved to psdbs://db1:1"), "{}", refused.out);
 
-    for line in ["count", "get 1", "find lambda d: True", "watch"] {
+    for line in ["count", "read 1", "query lambda d: True", "watch limit 1"] {
         let refused = stage.run_as("json", line).await;
         assert!(refused.exit == 4 && refused.out.contains("\"MOVED\""), "{line}: {}", refused.out);
     }
