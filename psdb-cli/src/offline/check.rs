@@ -240,8 +240,8 @@ impl Report {
         Ok(())
     }
 
-    /// Writes the new log at `path`. If that drops writes, which `loss` describes, and the user does
-    /// not agree, it reports that and returns `None`.
+    /// Writes the new log at `path`. If that drops writes, which `loss` describes, and the user
+    /// does not agree, it reports that and returns `None`.
     async fn apply(
         &mut self,
         repair: LogRepair<'_>,

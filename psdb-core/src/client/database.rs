@@ -208,12 +208,12 @@ impl<T: FromDocument> Database<T> {
 
     /// Inserts many documents; each succeeds or fails by itself, in the order given.
     ///
-    /// Prefer [`Database::insert_all`], unless you need the result of each document after a failure.
+    /// Prefer [`Database::insert_all`], unless you need each result after a failure.
     ///
     /// # Errors
     ///
     /// If any document is not inserted. The error has the result of each. If one is not valid
-    /// ([`Error::InvalidDocument`], [`Error::ReservedField`]), nothing is sent, and it has no results.
+    /// ([`Error::InvalidDocument`], [`Error::ReservedField`]), none is sent, and there are none.
     ///
     /// # Examples
     ///

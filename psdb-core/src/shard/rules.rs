@@ -1,8 +1,8 @@
 //! The rules of a database: what must be true of every document that is written.
 //!
-//! A rule sees the document as it would be stored, with its metadata. If it is a lambda, then false,
-//! an exception and too many steps all refuse the write. An expiry is a rule too: a write must not
-//! put an unclear value into its field. A pending rule is enforced like any other.
+//! A rule sees the document as it would be stored, with its metadata. If it is a lambda, then
+//! false, an exception and too many steps all refuse the write. An expiry is a rule too: a write
+//! must not put an unclear value into its field. A pending rule is enforced like any other.
 //!
 //! **See also:** `query::predicate` and `query::time_field`, which judge the documents;
 //! `client::admin::redefine`, which sets the rules.

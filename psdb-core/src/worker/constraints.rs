@@ -1,7 +1,7 @@
 //! Answers questions about constraints: which documents break a rule, and how many wait for expiry.
 //!
-//! The search for violators judges a document exactly as a write would. It takes bounded steps, each
-//! on a new snapshot, and the worker keeps nothing between them.
+//! The search for violators judges a document exactly as a write would. It takes bounded steps,
+//! each on a new snapshot, and the worker keeps nothing between them.
 //!
 //! **See also:** `client::admin::redefine` for why this search misses no document.
 

@@ -340,7 +340,7 @@ impl Migration {
         for source in sources {
             source.check_permission().await?;
         }
-        // After the commit the target has all documents, and a refusal would only prolong the pause.
+        // After the commit the target has all documents, so a refusal only prolongs the pause.
         if !self.allows_plain_text && !sources.iter().all(Marked::has_switched) {
             plain_text::check_migration(&self.source, &self.target).await?;
         }

@@ -40,8 +40,8 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// Whether only the stored document tells what the change does, or that it is refused. An update
-    /// may set a name such as `a.b`, but not add it.
+    /// Whether only the stored document tells what the change does, or that it is refused. An
+    /// update may set a name such as `a.b`, but not add it.
     fn depends_on_document(&self) -> bool {
         match self {
             Change::Update(Ok(Patch::Lambda(_))) | Change::Replace(Ok(Patch::Lambda(_))) => true,

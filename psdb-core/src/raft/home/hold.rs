@@ -1,7 +1,7 @@
 //! Holds an upgrade, so that the earlier release can still open the directories of the cluster.
 //!
-//! A group serves nothing below the base level, so it cannot be held there. The refusal comes before
-//! the master starts, while the directory is unchanged.
+//! A group serves nothing below the base level, so it cannot be held there. The refusal comes
+//! before the master starts, while the directory is unchanged.
 //!
 //! **See also:** `state::level` for the levels; `master::levels`, which ends a hold.
 

@@ -199,9 +199,9 @@ impl Spans {
         if low < high { Spans(vec![Span::between(low, high)]) } else { Spans::default() }
     }
 
-    /// The missing field, and all values of another kind than the test of this set is for: arrays if
-    /// it has elements, and else the one kind of its spans. `None` if there is no such kind, or if a
-    /// value of it may raise, as a text that is read as a time does.
+    /// The missing field, and all values of another kind than the test of this set is for: arrays
+    /// if it has elements, and else the one kind of its spans. `None` if there is no such kind, or
+    /// if a value of it may raise, as a text that is read as a time does.
     pub(crate) fn other_kinds(&self) -> Option<Spans> {
         let mut present = self.0.iter().filter(|span| span.low != [MISSING]).peekable();
         let kind = if self.has_elements() { ARRAY } else { *present.peek()?.low.first()? };
