@@ -21,7 +21,7 @@ use super::eval::times::{Noting, Times};
 use super::eval::{self, compiler};
 use super::plan::access_paths::AccessPaths;
 use super::plan::condition::{self, KnownCondition, Shape};
-use super::plan::field::{Field, Indexed};
+use super::plan::field::{Field, Indexed, Missing};
 use super::plan::index_order::IndexOrder;
 use super::source::SourceIndex;
 use super::syntax::lexer::invalid;
@@ -338,7 +338,7 @@ impl Program {
 
         let known = filter.and_then(|filter| filter.condition_with(indexed.as_deref()));
         let by_lambda = indexed.and_then(|indexed| indexed.field(self.with_constants().code()));
-        let field = by_lambda.as_ref().or(self.field());
+        let field = by_lambda.as_ref().or(self.first_field());
         let mut orders = IndexOrder::all(field, known.as_deref(), indexes);
         if orders.is_empty() {
             let field = Field::of_time(self.code());
@@ -352,6 +352,11 @@ impl Program {
 
     /// The field that the lambda reads, if it does nothing else.
     pub(super) fn field(&self) -> Option<&Field> {
+        self.first_field().filter(|field| field.missing != Missing::Computed)
+    }
+
+    /// The field whose value the lambda has in each document that has this field.
+    pub(super) fn first_field(&self) -> Option<&Field> {
         self.0.compiled.field.get_or_init(|| Field::of(self.code())).as_ref()
     }
 

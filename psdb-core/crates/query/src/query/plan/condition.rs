@@ -375,7 +375,7 @@ impl Field {
         }
         let certain_if_missing = match &self.missing {
             Missing::Raises => None,
-            Missing::Unknown => Some(false),
+            Missing::Unknown | Missing::Computed => Some(false),
             // In a longer path, another field may be missing too, and then the lambda raises.
             Missing::Reads(value) => {
                 values.certain_of(value).map(|certain| certain && self.path.names().len() == 1)

@@ -134,7 +134,7 @@ impl Field {
         match &self.missing {
             Missing::Raises => true,
             Missing::Reads(default) => !default.truthy(),
-            Missing::Unknown => false,
+            Missing::Unknown | Missing::Computed => false,
         }
     }
 }

@@ -6,6 +6,7 @@
 //! d["addr"].get("city")                     addr.city; None if city is missing
 //! d.get("addr", {}).get("city", "?")        addr.city; "?" if anything is missing
 //! (d.get("addr") or {}).get("city")         addr.city; None also if addr is null
+//! d["city"] if "city" in d else d["town"]   city; computed if it is missing
 //! ```
 //! An expression counts as a field too if an index has the same lambda ([`Indexed`]).
 //!
@@ -29,8 +30,10 @@ pub(crate) enum Missing {
     Raises,
     /// It returns this value, or raises.
     Reads(Value),
-    /// Nothing is known about the result.
+    /// It has a default, of which nothing is known.
     Unknown,
+    /// Another expression takes its place, so the result can differ between documents.
+    Computed,
 }
 
 /// An expression that reads one field.
@@ -92,8 +95,10 @@ impl Field {
         let read = |code| time_read_by(code).filter(|(_, is_date)| !is_date).map(|it| it.0);
         let Code::Conditional(parts) = code else {
             let field = Field::of(read(code)?)?;
-            let is_time = !matches!(field.missing, Missing::Raises | Missing::Reads(Value::Null));
-            return (!is_time).then(|| Field::required(field.path));
+            return Some(match field.missing {
+                Missing::Reads(Value::Null) => Field::required(field.path),
+                _ => field,
+            });
         };
         let [Code::Compare(tested, rest), Code::None, time] = &**parts else { return None };
         let is_null_test = **rest == [(Comparator::Is, Code::None)] && read(time) == Some(tested);
@@ -113,7 +118,7 @@ fn read_path<'c>(
     is_root: &dyn Fn(&Code) -> bool,
     names: &mut Vec<&'c str>,
 ) -> Option<Missing> {
-    let (target, name, missing) = match code {
+    let (target, name, mut missing) = match code {
         Code::Field(target, field) => (&**target, &*field.name, Missing::Raises),
         Code::Attribute(target, name) => {
             // A method is not a field. Numbers and strings have methods of their own.
@@ -135,6 +140,18 @@ fn read_path<'c>(
             let Get { target, key: Key::Constant(field), default } = &**parts else { return None };
             (target, &*field.name, default.as_ref().map_or(Missing::Reads(Value::Null), default_of))
         }
+        Code::Conditional(parts) => {
+            let [Code::Compare(tested, rest), Code::Field(target, field), _] = &**parts else {
+                return None;
+            };
+            let (Code::Str(name), [(Comparator::In, owner)]) = (&**tested, &**rest) else {
+                return None;
+            };
+            if **name != *field.name || *owner != **target {
+                return None;
+            }
+            (&**target, &*field.name, Missing::Computed)
+        }
         _ => return None,
     };
 
@@ -143,6 +160,7 @@ fn read_path<'c>(
         // have the same result as a missing field.
         match read_path(target.without_empty_default(), is_root, names)? {
             Missing::Unknown => return None,
+            Missing::Computed => missing = Missing::Computed,
             Missing::Raises | Missing::Reads(_) => {}
         }
     }

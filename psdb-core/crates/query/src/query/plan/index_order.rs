@@ -4,11 +4,15 @@
 //! sort d["age"]                          index age; index age,name
 //! sort d["age"], where d.role == "Dev"   also index role,age: the entries of "Dev"
 //! ```
+//! A lambda may put something else in the place of a missing field. The index then has its order
+//! only while no document lacks that field.
+//!
 //! They depend only on the lambdas and on the indexes, so the `Program` of the sort key keeps
 //! them.
 //!
 //! **See also:** `planner`, which chooses one, and `index_order_scan`, which reads it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::Plan;
@@ -17,9 +21,9 @@ use super::condition::KnownCondition;
 use super::field::{Field, Missing};
 use super::ranges::{FieldValues, IndexRanges};
 use super::spans::Spans;
-use crate::codec::key::{MISSING, NULL};
+use crate::codec::key::MISSING;
 use crate::query::source::SourceIndex;
-use crate::types::{FieldPath, Value};
+use crate::types::Value;
 
 /// Ranges of an index whose entries are in the order of the query.
 #[derive(Debug)]
@@ -27,6 +31,8 @@ pub(crate) struct IndexOrder {
     pub(crate) ranges: Arc<IndexRanges>,
     /// In how many fields, from the first one on, all entries have the same value.
     pub(crate) fixed: usize,
+    /// The documents that would be out of order. The planner checks that there are none.
+    pub(crate) lacking: Vec<IndexRanges>,
     /// Whether the ranges use every known condition.
     pub(crate) is_complete: bool,
     /// Whether the index has texts, and the order is that of their times.
@@ -41,22 +47,13 @@ impl IndexOrder {
         known: Option<&KnownCondition>,
         indexes: &[SourceIndex],
     ) -> Vec<IndexOrder> {
-        let field = key.and_then(|field| match field.missing {
-            // An index has the documents without the field before those with null. So the key must
-            // read a missing field as null, or raise.
-            Missing::Raises => Some((&field.path, NULL)),
-            Missing::Reads(Value::Null) if field.path.names().len() == 1 => {
-                Some((&field.path, MISSING))
-            }
-            Missing::Reads(_) | Missing::Unknown => None,
-        });
-        let Some((path, lowest)) = field else { return Vec::new() };
+        let Some(field) = key else { return Vec::new() };
 
         let conditions = known.map_or(&[][..], KnownCondition::conditions);
         let mut constraints = constraints_by_field(conditions);
         constraints.retain(|constraint| !constraint.values.has_elements());
 
-        let order = |index| IndexOrder::of(index, (path, lowest), &constraints, conditions.len());
+        let order = |index| IndexOrder::of(index, field, &constraints, conditions.len());
         usable(indexes).filter_map(order).collect()
     }
 
@@ -84,14 +81,15 @@ impl IndexOrder {
         Plan::InOrder { ranges, fixed, descending }
     }
 
-    /// The ranges of one index, if it has the order of the field at `path`. That field must be the
+    /// The ranges of one index, if it has the order of `key`. Its field must be the
     /// first one, or all fields before it must be limited to one value each.
     fn of(
         index: &SourceIndex,
-        (path, lowest): (&FieldPath, u8),
+        key: &Field,
         constraints: &[FieldConstraint<'_>],
         conditions: usize,
     ) -> Option<IndexOrder> {
+        let path = &key.path;
         let fixed = index.fields.paths().iter().position(|field| field == path)?;
         // A value that the index does not know could be anywhere in the order.
         if index.cut && index.fields.paths()[..=fixed].iter().any(|path| path.lambda().is_some()) {
@@ -99,19 +97,42 @@ impl IndexOrder {
         }
 
         // Each field before the sorted one must have exactly one value.
-        let mut fields = Vec::with_capacity(fixed + 1);
+        let (missing, present) = (Spans::missing(), Spans::present());
+        let mut points = Vec::with_capacity(fixed);
         for path in &index.fields.paths()[..fixed] {
             let known = constraints.iter().find(|constraint| constraint.path == path)?;
-            let is_one_value =
-                known.values.len() == 1 && known.values.iter().all(|span| span.point);
-            if !is_one_value {
+            let point = match known.values.len() {
+                1 => known.values.clone(),
+                _ => Cow::Owned(known.values.intersection(&present)),
+            };
+            if point.len() != 1 || !point.iter().all(|span| span.point) {
                 return None;
             }
-            fields.push(known.field_values());
+            points.push((known, point));
         }
 
+        let mut fields = Vec::with_capacity(fixed + 1);
+        let mut lacking = Vec::new();
+        let without_next = |fields: &[FieldValues<'_>]| {
+            let next = FieldValues { values: &missing, texts: &[] };
+            IndexRanges::new(index, &[fields, &[next]].concat())
+        };
+        for (known, point) in &points {
+            lacking.extend((known.values.len() > 1).then(|| without_next(&fields)));
+            fields.push(FieldValues { values: point, texts: &known.texts });
+        }
+
+        // An index has the documents without the field before those with null.
+        let sorted = match key.missing {
+            Missing::Raises => present,
+            Missing::Reads(Value::Null) if path.names().len() == 1 => Spans::from(MISSING),
+            Missing::Reads(_) | Missing::Unknown | Missing::Computed => {
+                lacking.push(without_next(&fields));
+                present
+            }
+        };
+
         // The sorted field is limited by its own conditions, if it has any.
-        let sorted = Spans::from(lowest);
         let within = constraints.iter().find(|constraint| constraint.path == path);
         let both = within.map(|within| within.values.intersection(&sorted));
         let texts = within.map_or(&[][..], |within| &within.texts);
@@ -119,6 +140,6 @@ impl IndexOrder {
 
         let ranges = Arc::new(IndexRanges::new(index, &fields));
         let is_complete = ranges.conditions.len() == conditions;
-        Some(IndexOrder { ranges, fixed, is_complete, is_of_times: false })
+        Some(IndexOrder { ranges, fixed, lacking, is_complete, is_of_times: false })
     }
 }

@@ -378,7 +378,7 @@ pub(crate) fn suggest_index(
 
     // `false` sorts first, so fields without ranges are preferred.
     fields.sort_small();
-    let by_order = || request.order?.0.field().map(|field| &field.path);
+    let by_order = || request.order?.0.first_field().map(|field| &field.path);
     let suggested = fields.into_iter().map(|(_, field)| field).next().or_else(by_order)?;
 
     let has = |index: &SourceIndex| {
@@ -562,6 +562,9 @@ impl<S: Statistics> Planner<'_, S> {
     ) -> Result<Option<(&'o IndexOrder, u64)>> {
         let mut best: Option<(&IndexOrder, u64)> = None;
         for order in orders {
+            if !self.are_empty(&order.lacking)? {
+                continue;
+            }
             let entries = match candidate {
                 Some(Candidate { access: Access::Index(ranges), entries, .. })
                     if ranges.name == order.ranges.name && ranges.ranges == order.ranges.ranges =>
@@ -575,6 +578,15 @@ impl<S: Statistics> Planner<'_, S> {
             }
         }
         Ok(best)
+    }
+
+    fn are_empty(&self, all: &[IndexRanges]) -> Result<bool> {
+        for ranges in all {
+            if self.entries(ranges)?.entries > 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

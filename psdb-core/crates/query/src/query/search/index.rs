@@ -265,7 +265,7 @@ fn path_read_by(subject: &Code) -> Option<FieldPath> {
         Missing::Raises | Missing::Reads(Value::Null) => true,
         Missing::Reads(Value::String(text)) => text.is_empty(),
         Missing::Reads(Value::Array(items)) => items.is_empty(),
-        Missing::Reads(_) | Missing::Unknown => false,
+        Missing::Reads(_) | Missing::Unknown | Missing::Computed => false,
     };
     is_empty.then_some(path)
 }
