@@ -6,7 +6,7 @@ import asyncio
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from typing import Annotated, Any, NotRequired, TypedDict
 
 import psdb
@@ -631,10 +631,65 @@ class Migrated(BaseModel):
         return {"paid_cents": stored.get("balance", 0), **stored}
 
 
-@pytest.mark.parametrize(("model", "old"), [(Camel, "paid_cents"), (Migrated, "balance")])
-def test_a_write_by_filter_spares_a_document_that_reads_otherwise(raw, model, old):
-    raw.insert({"_id": "a", old: 100})
-    accounts = raw.with_model(model)
+READS = [
+    (lambda it: it.count(lambda a: a.paid_cents == 100), 1),
+    (lambda it: it.count(lambda a: a.paid_cents == 0), 250),
+    (lambda it: it.find_one(lambda a: a.paid_cents > 0).paid_cents, 100),
+    (lambda it: it.find_one(sort="paid_cents", descending=True).paid_cents, 100),
+    (lambda it: it.page(size=1, sort=lambda a: a.paid_cents, descending=True)[0].paid_cents, 100),
+    (lambda it: sum(it.find(select=lambda a: a.paid_cents)), 100),
+    (lambda it: it.distinct("paid_cents"), [0, 100]),
+]
+
+
+@pytest.mark.parametrize("has_index", [False, True])
+def test_a_query_reads_a_name_of_python(raw, has_index):
+    raw.insert({"_id": "a", "paid_cents": 100})
+    accounts = raw.with_model(Camel)
+    accounts.insert_many(Camel() for _ in range(250))
+    if has_index:
+        assert accounts.create_index(lambda a: a.paid_cents)["name"] == "paidCents"
+    for read, expected in READS:
+        assert read(accounts) == expected
+    assert accounts.delete_many(lambda a: a.paid_cents == 0) == 250
+    assert accounts.update_many(lambda a: a.paid_cents == 100, {"user_name": "ada"}) == 1
+
+
+@pytest.mark.parametrize("has_index", [False, True])
+def test_a_query_does_not_guess_what_a_validator_supplies(raw, has_index):
+    raw.insert({"_id": "a", "balance": 100})
+    accounts = raw.with_model(Migrated)
+    accounts.insert_many({"paid_cents": 0} for _ in range(250))
+    if has_index:
+        accounts.create_index("paid_cents")
+    for call in [
+        *(read for read, _ in READS),
+        lambda it: it.delete_many(lambda a: a.paid_cents == 0),
+        lambda it: it.delete_many(lambda a: a.paid_cents == 100),
+        lambda it: it.find_and_delete(lambda a: a.paid_cents == 100),
+        lambda it: it.update_many(lambda a: not a.paid_cents, {"paid_cents": 1}),
+    ]:
+        with pytest.raises(psdb.InvalidValue, match=r"'a' lacks the field 'paid_cents'.* replace"):
+            call(accounts)
+    with pytest.raises(psdb.InvalidArgument, match="does not see documents such as 'a'"):
+        accounts.create_index("paid_cents", name="one", unique=True)
+
+    accounts.replace("a", accounts.get("a"))
+    for read, expected in READS:
+        assert read(accounts) == expected
+
+
+def test_a_write_by_filter_spares_a_document_that_reads_otherwise(raw):
+    class Overridden(BaseModel):
+        paid_cents: int = 0
+
+        @model_validator(mode="before")
+        @classmethod
+        def upgrade(cls, stored):
+            return {"paid_cents": stored.get("balance", stored.get("paid_cents"))}
+
+    raw.insert({"_id": "a", "paid_cents": 0, "balance": 100})
+    accounts = raw.with_model(Overridden)
     accounts.insert_many({"_id": f"b{n}", "paid_cents": 0} for n in range(250))
     for write in [
         lambda: accounts.delete_many(lambda a: a.paid_cents == 0),
@@ -648,6 +703,64 @@ def test_a_write_by_filter_spares_a_document_that_reads_otherwise(raw, model, ol
     assert accounts.find_and_delete(lambda a: a.paid_cents == 0).paid_cents == 0
     assert accounts.delete_many(lambda a: a.paid_cents == 0) == 249
     assert [it.paid_cents for it in accounts] == [100]
+
+
+def test_indexes_on_aliases_serve_filters_and_sorts(raw):
+    class Visit(Camel):
+        seen_at: datetime
+
+    visits = raw.with_model(Visit)
+    start = datetime(2026, 1, 1, tzinfo=UTC)
+    visits.insert_many(
+        Visit(user_name=f"u{n % 2}", paid_cents=n, seen_at=start + timedelta(days=n))
+        for n in range(600)
+    )
+    for key in [("user_name", "paid_cents"), ("paid_cents",), ("seen_at",)]:
+        visits.create_index(*key)
+    visits.create_index(lambda v: v.user_name.upper(), name="upper")
+    visits.create_index("user_name", text="none", name="words")
+
+    by_cents = {"sort": lambda v: v.paid_cents, "limit": 2}
+    assert "index paidCents" in str(visits.explain(lambda v: v.paid_cents == 7))
+    assert "index upper" in str(visits.explain(lambda v: v.user_name.upper() == "X"))
+    assert "index words" in str(visits.explain(lambda v: psdb.search.matches(v.user_name, "x")))
+    assert "in its order" in str(visits.explain(**by_cents))
+    assert "in its order" in str(visits.explain(sort=lambda v: v.seen_at, limit=2))
+    assert "userName == 'u1', in its order" in str(
+        visits.explain(lambda v: v.user_name == "u1", **by_cents)
+    )
+
+    raw.insert({"user_name": "u1", "paid_cents": 2, "seen_at": "2025-01-01T00:00:00Z"})
+    found = visits.find(lambda v: v.user_name == "u1", **by_cents)
+    assert [it.paid_cents for it in found] == [1, 2]
+    assert visits.find_one(sort=lambda v: v.seen_at).seen_at.year == 2025
+
+
+def test_a_partial_upsert_does_not_insert_after_a_concurrent_deletion(raw, monkeypatch):
+    class Pair(BaseModel):
+        name: str
+        size: int
+
+    check = psdb._model_checks.check_patch
+
+    def interrupted(*arguments):
+        check(*arguments)
+        raw.delete_many("lambda d: True")
+
+    monkeypatch.setattr(psdb._model_checks, "check_patch", interrupted)
+    raw.create_index("name", unique=True)
+    pairs = raw.with_model(Pair)
+    for write, error in [
+        (lambda: pairs.with_key("k1").update("a", {"name": "y"}, upsert=True), psdb.NotFound),
+        (lambda: pairs.update("a", {"name": "y"}, upsert=True), psdb.InvalidValue),
+        (lambda: pairs.upsert_by("name", {"name": "x"}), psdb.InvalidValue),
+        (lambda: pairs.with_key("k2").upsert_by("name", {"name": "x"}), psdb.InvalidArgument),
+    ]:
+        raw.insert({"_id": "a", "name": "x", "size": 1})
+        with pytest.raises(error):
+            write()
+        assert all("size" in it for it in raw)
+        raw.clear()
 
 
 def test_a_patch_and_a_unique_index_do_not_miss_a_name_of_python(raw):

@@ -152,7 +152,7 @@ def rule(function: Lambda[Any], model: type | None, by_text: bool = False) -> Te
 
     `by_text` compares the texts of times, as release 0.1.2 did.
     """
-    purpose: Purpose = "condition by text" if by_text else "condition"
+    purpose: Purpose = "condition by text" if by_text else "rule"
     return translate(function, model, (), purpose, lasting=True)
 
 

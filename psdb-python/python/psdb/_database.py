@@ -898,7 +898,7 @@ class Database(Generic[T]):
             options = (name or of_paths, unique, rule, background, kind)
             return self._definitions().create_index(self.name, keys, *options)
 
-        if unique and self._writes:
+        if self._writes and (unique or any(kind)):
             yield from self._writes.check_indexed(fields)
         # The same call of release 0.1.2 may have created it, with another text for `only_if`.
         with suppress(AlreadyExists):

@@ -17,9 +17,9 @@ from uuid import UUID
 from . import _pydantic
 from ._conversions import Fields as Fields
 from ._conversions import check_unconverted, converted, read_patch, refusal, unstable
-from ._errors import InvalidValue
+from ._errors import InvalidArgument, InvalidValue
 from ._models import check_values, fields, is_model, reader
-from ._names import check_names
+from ._names import check_names, unseen_values
 from ._native import stored
 from ._pydantic import is_validated
 from ._values import OWN_FIELDS, OWN_TIMES, plain
@@ -123,6 +123,19 @@ def check_matches(model: type, function: Any, document: Fields) -> None:
             f"the document {document['_id']!r} matches the filter as it is stored, but not as "
             f"{model.__name__} reads it; first store it in the present form with "
             "replace(id, get(id))"
+        )
+
+
+def check_stored_at(model: type, document: Fields, names: list[str]) -> None:
+    """Refuses an index on a path at which a document has nothing, and its reading has a value."""
+    value: Any = _stable(model, document)
+    for name in names:
+        value = value.get(name) if isinstance(value, dict) else None
+    if value is not None and value not in unseen_values(model, names):
+        raise InvalidArgument(
+            f"an index on {'.'.join(names)!r} does not see documents such as {document['_id']!r}, "
+            f"for which {model.__name__} reads it from another field; first store them in the "
+            "present form with replace(id, get(id))"
         )
 
 

@@ -37,10 +37,11 @@ from ._errors import (
 )
 from ._lambdas.patches import GUARD, guarded
 from ._model_checks import Fields, traits
-from ._names import ANY_VALUE, blind_reads, spare_path, stored_path, unseen_values
+from ._names import ANY_VALUE, blind_reads, may_be_elsewhere, stored_path, unseen_values
 from ._native import path_names, path_texts, stored
 from ._runner import Steps
 from ._values import OWN_FIELDS
+from ._warnings import check_read
 
 Query = tuple[Any, ...]
 W = TypeVar("W", bound=Callable[..., Steps[Any]])
@@ -148,14 +149,17 @@ class ModelWrites:
             parameters=change.function and parameters,
             returning=change.returning or ("old" if change.kind == "delete" else "new"),
         )
-        while rows := (yield self._reads().find(first))[0]:
+        while True:
+            rows, _, skipped, _ = yield self._reads().find(first)
+            check_read(skipped)
+            if not rows:
+                return None
             old = rows[0]
             if test:
                 checks.check_matches(self._model, test, old)
             write = change._replace(if_version=old["_version"], if_created_at=old["_created_at"])
             with suppress(VersionConflict, NotFound):
                 return (yield from self._update(old["_id"], write))
-        return None
 
     def write_all(self, filter: object, matching: Query, change: Change) -> Steps[Any]:
         """Updates or deletes all documents that match. Returns their count and the skipped ones."""
@@ -197,30 +201,32 @@ class ModelWrites:
 
         if not (needs_preview and keys):
             return (yield self._documents.upsert_by(index, fields))
+        is_partial = not is_object and self._is_partial(change)
         if self._client.has_key():
-            self._check_key(change)
-        elif self._needs_condition(change) and not self._is_in_transaction():
+            self._check_key(change, is_partial)
+        elif (is_partial or self._needs_condition(change)) and not self._is_in_transaction():
             return (yield from self._atomically(write))
         return (yield from write(self._client))
 
     def check_indexed(self, keys: Iterable[object]) -> Steps[None]:
-        """Refuses a unique index on paths if a document has one only under its name in Python."""
+        """Refuses an index that would miss a value which the model reads from another field."""
         for key in (it for it in keys if isinstance(it, str) and not is_lambda(it)):
             names = path_names(stored_path(self._model, key, warns=False))
-            if not (spare := spare_path(self._model, names)):
+            if not may_be_elsewhere(self._model, names):
                 continue
-            own, other = (path_texts(it)[1].split(": ", 1) for it in (names, spare))
-            filter = f"{own[0]}: ({own[1]}) is None and ({other[1]}) is not None", None
-            rows = []
+            lacking = f"{path_texts(names)[1]} is None", None
+            call, rest = (
+                self._reads().find((lacking, None, False, 0, None, None, False, None)),
+                None,
+            )
             # A database that denies full scans has no index for this yet.
             with suppress(FailedPrecondition):
-                rows = (yield self._reads().find((filter, None, False, 0, 1, None, False, None)))[0]
-            if rows:
-                raise InvalidArgument(
-                    f"a unique index on {'.'.join(names)!r} does not see documents such as "
-                    f"{rows[0]['_id']!r}, which has {'.'.join(spare)!r}; first store them in the "
-                    "present form with replace(id, get(id))"
-                )
+                while call:
+                    rows, more, *_ = yield call
+                    for row in rows:
+                        checks.check_stored_at(self._model, row, names)
+                    rest = rest or more
+                    call = more and rest.fetch()
 
     def get_by(self, index: str, value: object) -> Steps[Any]:
         """Returns the document with this value of a unique index, or `None`."""
@@ -276,6 +282,7 @@ class ModelWrites:
         call, rest = reads.find(spec), None
         while call:
             rows, more, skipped, *_ = yield call
+            check_read(skipped)
             for row in rows:
                 old, fields = row if select else (row, change.fields or {})
                 state = states[old["_id"]] = (old["_version"], old["_created_at"])
@@ -335,8 +342,14 @@ class ModelWrites:
         is_whole = change.kind != "update" or not names or known.names.keys() <= set(names)
         return known.relates_fields and not (is_whole and change.function is None)
 
-    def _check_key(self, change: Change) -> None:
-        if self._needs_condition(change) and change.if_version is None:
+    def _is_partial(self, change: Change) -> bool:
+        """Whether a patch lacks a field without which the model reads no document."""
+        names = change.fields if change.function is None else change.checked
+        is_known = change.kind == "update" and names is not None
+        return is_known and not traits(self._model).required.issubset(names)
+
+    def _check_key(self, change: Change, may_be_partial: bool = False) -> None:
+        if may_be_partial or (self._needs_condition(change) and change.if_version is None):
             raise InvalidArgument(
                 f"{self._model.__name__} checks this write in Python, which is not atomic under an "
                 "idempotency key; write by id with if_version, or without the key in "
@@ -386,6 +399,8 @@ class ModelWrites:
 
             write = (preview and self._decide(checked, preview)) or unseen or change
             is_new = not preview or "_version" not in preview.old
+            if self._client.has_key() and self._is_partial(write):
+                write = write._replace(upsert=False)  # The document may be deleted meanwhile.
             if self._client.has_key() or (is_new and not self._needs_condition(change)):
                 return (yield self._documents.write_one(id, write.sent()))
             if not preview or is_new:

@@ -133,27 +133,25 @@ def unseen_values(annotation: Any, names: list[str]) -> list[object]:
     return found
 
 
-def spare_path(annotation: Any, names: list[str]) -> list[str] | None:
-    """The path of names in Python from which a model also reads a path of stored names."""
-    found = []
-    for name in names:
-        known = [it for model in _models_in(annotation) for it in fields(model).values()]
-        field = next((it for it in known if it.stored_name == name), None)
-        found.append((field and field.spare_name) or name)
-        annotation = field and field.annotation
-    return None if found == names else found
+def may_be_elsewhere(annotation: Any, names: list[str]) -> bool:
+    """Whether a model may read a path of stored names from a name in Python, or by a validator."""
+    for model in _models_in(annotation) if names else ():
+        for it in fields(model).values():
+            if it.stored_name == names[0] and it.stored_name not in OWN_FIELDS:
+                is_own = it.spare_name or sees_document(model)
+                if is_own or may_be_elsewhere(it.annotation, names[1:]):
+                    return True
+    return False
 
 
 @functools.lru_cache(maxsize=1024)
 def blind_reads(model: type) -> frozenset[str]:
-    """The texts in a filter that get a default or an old value where the model reads another."""
+    """The texts in a filter that read a field of which a validator may make another value."""
     found, models = set(), [model]
     for cls in models:  # It grows meanwhile.
         for it in fields(cls).values():
-            if it.stored_name not in OWN_FIELDS and (it.spare_name or sees_document(cls)):
-                found.add(
-                    f"{it.stored_name!r}" if sees_document(cls) else f"get({it.stored_name!r}"
-                )
+            if it.stored_name not in OWN_FIELDS and sees_document(cls):
+                found.add(repr(it.stored_name))
             inside = layout(it.annotation)
             inner = _models_in(it.annotation) + _models_in(inside and inside.others)
             models += [other for other in inner if other not in models]

@@ -5,10 +5,13 @@ import sys
 import warnings
 from types import FrameType
 
-from ._errors import FieldWarning, SkippedWarning
+from ._errors import FieldWarning, InvalidValue, SkippedWarning
 
 # How many documents were skipped, the id of the first, and its exception.
 Skipped = tuple[int, str, str] | None
+
+#: Begins the key that a lambda misses in place of a field that only a validator could supply.
+UNREAD = "only a validator knows "
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
 
@@ -22,8 +25,20 @@ def warn(message: str, category: type[Warning] = SkippedWarning) -> None:
     warnings.warn(message, category, stacklevel=level)
 
 
+def check_read(skipped: Skipped) -> None:
+    """Raises if a lambda needed a field that a validator of the model may supply."""
+    if skipped and UNREAD in skipped[2]:
+        name = skipped[2].split(UNREAD, 1)[1].rstrip("'\"")
+        raise InvalidValue(
+            f"the document {skipped[1]!r} lacks the field {name!r}, and PSDB cannot run the "
+            "validator that may supply it; store such documents in the present form with "
+            "replace(id, get(id)), or write the lambda as a string, which sees stored values"
+        )
+
+
 def warn_of_skipped(skipped: Skipped) -> None:
     """Warns if a lambda has raised an exception on documents."""
+    check_read(skipped)
     if skipped:
         count, id, raised = skipped
         documents = "1 document was" if count == 1 else f"{count} documents were"

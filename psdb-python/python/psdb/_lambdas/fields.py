@@ -2,6 +2,9 @@
 
 A path such as "home.zip_code" means the same as the attributes in a lambda, except that a null or
 missing parent gives `None`.
+
+A validator that gets the whole document may supply a field that the document lacks. PSDB cannot run
+it, so the read of such a field raises, and the caller gets an error in place of a guess.
 """
 
 from __future__ import annotations
@@ -12,7 +15,9 @@ from typing import Any
 from .._models import NO_DEFAULT, Field, fields, is_model
 from .._names import layout, stored_names
 from .._native import path_texts
+from .._pydantic import Place, sees_document
 from .._values import OWN_FIELDS, OWN_TIMES
+from .._warnings import UNREAD
 from . import shapes
 from .refusal import Refusal
 from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
@@ -31,8 +36,10 @@ class FieldReader:
         #: Without types, a field has only its stored name and its default.
         self._has_types = has_types
         self._is_for_index = False
-        #: No index serves a patch, so it can look for a field under its name in Python too.
-        self._is_for_patch = False
+        #: Whether a field is read under its name in Python too.
+        self._reads_spare_names = True
+        #: Whether a missing field raises if a validator could supply it.
+        self._has_guards = True
 
     def finished(self) -> FieldReader:
         """Returns what a text needs, without the outside values that a writer has."""
@@ -56,17 +63,22 @@ class FieldReader:
             else:
                 parent = term.text if term is self._document else f"({term.text} or {{}})"
                 text = f"{parent}.get({key!r})"
-            if field and field.places:
-                is_given = default is not None and default is not NO_DEFAULT
-                text = _first_of(
-                    term.text, field, self._constant(name, default if is_given else None)
-                )
-                if term is not self._document:
-                    text = f"(None if {term.text} is None else {text})"
+            if field and not is_own and self._has_choices(term, field):
+                text = self._path_choices(term, name, field, default)
             shape = self._shape_of(field, is_own) if field else added_field(term.shape, name)
             term = Term(text, (shape or UNKNOWN)._replace(may_be_none=True))
         self.has_defaults |= bool(field and not field.is_required)
         return term
+
+    def _path_choices(self, owner: Term, name: str, field: Field, default: object) -> str:
+        is_given = default is not None and default is not NO_DEFAULT
+        missing = self._constant(name, default if is_given else None)
+        if owner is self._document:
+            return self._first_of(owner, field, missing)
+        if is_given or field.places or self._is_guarded(owner):
+            return f"(None if {owner.text} is None else {self._first_of(owner, field, missing)})"
+        # An index on the path serves this form.
+        return self._first_of(owner._replace(text=f"({owner.text} or {{}})"), field, missing)
 
     def _parameter(self, name: str, slot: int | None, encode: Encode | None) -> str:
         parameter = Parameter(name, slot, encode)
@@ -85,20 +97,34 @@ class FieldReader:
 
     def _field(self, owner: Term, name: str, field: Field) -> Term:
         key = field.stored_name
-        if field.spare_name and self._is_for_patch and key not in OWN_FIELDS:
-            field = field._replace(places=(*(field.places or [(key,)]), (field.spare_name,)))
         text = f"{owner.text}[{key!r}]"
         # A document without the field is read with the default. PSDB's own fields are always there.
         is_own = key in OWN_FIELDS and owner is self._document
         if field.default is not NO_DEFAULT and not is_own:
             self.has_defaults = True
             text = f"{owner.text}.get({key!r}, {self._constant(name, field.default)})"
-        if field.places:
+        if field.places or (key not in OWN_FIELDS and self._has_choices(owner, field)):
             self.has_defaults = True
             has_default = field.default is not NO_DEFAULT
             missing = self._constant(name, field.default) if has_default else text
-            text = _first_of(owner.text, field, missing)
+            text = self._first_of(owner, field, missing)
         return Term(text, self._shape_of(field, is_own), is_own_time=self._is_own_time(owner, key))
+
+    def _has_choices(self, owner: Term, field: Field) -> bool:
+        is_spare = bool(field.spare_name) and self._reads_spare_names
+        return bool(field.places) or is_spare or self._is_guarded(owner)
+
+    def _is_guarded(self, owner: Term) -> bool:
+        shapes = owner.shape.parts if owner.shape.kind is Either else [owner.shape]
+        return self._has_guards and any(sees_document(model_of(it)) for it in shapes)
+
+    def _first_of(self, owner: Term, field: Field, missing: str) -> str:
+        places = field.places or ((field.stored_name,),)
+        if field.spare_name and self._reads_spare_names:
+            places = (*places, (field.spare_name,))
+        if self._is_guarded(owner):
+            missing = f"{{}}[{UNREAD + field.stored_name!r}]"
+        return _first_of(owner.text, places, missing)
 
     def _shape_of(self, field: Field, is_own: bool) -> Shape:
         shape = shapes.of_annotation(field.annotation)
@@ -110,10 +136,10 @@ class FieldReader:
         return owner is self._document and name in OWN_TIMES
 
 
-def _first_of(owner: str, field: Field, missing: str) -> str:
+def _first_of(owner: str, places: tuple[Place, ...], missing: str) -> str:
     """The text that reads a field from the first of its places that an object has."""
     choices = []
-    for place in field.places:
+    for place in places:
         value, tests = owner, []
         for step in place:
             if isinstance(step, int):

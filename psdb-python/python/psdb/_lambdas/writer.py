@@ -77,7 +77,15 @@ from .terms import (
 #: "index order" a path has no default, as in an index. An index compares the texts of times, and so
 #: does a "condition by text", as in release 0.1.2.
 Purpose = Literal[
-    "value", "result", "condition", "condition by text", "patch", "order", "index order", "index"
+    "value",
+    "result",
+    "condition",
+    "rule",
+    "condition by text",
+    "patch",
+    "order",
+    "index order",
+    "index",
 ]
 
 _SYMBOLS: dict[type, str] = {
@@ -116,11 +124,14 @@ class Writer(FieldReader):
         """Returns the draft of the whole lambda, and what a further step knows of its result."""
         self._document = self._declare(self._function.variables[0], argument_shape(model))
         self._is_for_index = purpose in ("index", "condition by text")
-        self._is_for_patch = purpose == "patch"
         head, node = f"lambda {self._document.text}", self._function.body
+        if purpose == "patch":
+            self._has_guards = False  # Python checks what it computes.
+        elif purpose in ("rule", "condition by text") or (purpose == "index" and _is_path(node)):
+            self._reads_spare_names = self._has_guards = False
         if purpose == "result":
             self._results = set(_passed_on(node))
-        if purpose in ("condition", "condition by text"):
+        if purpose in ("condition", "rule", "condition by text"):
             return f"{head}: {self._condition(node).text}", UNKNOWN
         if purpose != "patch" or not isinstance(model, type) or not is_model(model):
             return _finished(head, self._term(node, is_owner=True), purpose)
@@ -517,10 +528,12 @@ class Writer(FieldReader):
 
         if any(it.arg is None for it in node.keywords):
             raise Refusal("PSDB does not have ** in calls; name each argument")
-        is_of_re = owner and owner.shape.kind is Named and re.match(r"re\b", owner.shape.detail)
+        module = owner.shape.detail.split(".")[0] if owner and owner.shape.kind is Named else None
         given = [
             self._term(it, may_be_pattern=True)
-            if is_of_re and at == 0 and isinstance(it, Outside)
+            if module == "re" and at == 0 and isinstance(it, Outside)
+            else self._stored_path(it)
+            if module == "search" and _is_path(it)
             else self._argument(it)
             for at, it in enumerate(node.args)
         ]
@@ -549,6 +562,15 @@ class Writer(FieldReader):
         if method == "get" and 1 <= len(given) <= 2 and not isinstance(given[0], Spread):
             return self._get(owner, node.args[0], [calls.as_term(it) for it in given[1:]])
         return calls.call_method(owner, method, given, named)
+
+    def _stored_path(self, node: ast.expr) -> Term:
+        """Reads a path as a search index on it does."""
+        before = self._reads_spare_names, self._has_guards
+        self._reads_spare_names = self._has_guards = False
+        try:
+            return self._term(node)
+        finally:
+            self._reads_spare_names, self._has_guards = before
 
     def _get(self, owner: Term, key_node: ast.expr, defaults: list[Term]) -> Term:
         if not all(it.is_stored for it in owner.shape.parts[1:]):
@@ -769,6 +791,7 @@ class PathWriter(FieldReader):
     ) -> tuple[str, Shape]:
         """As `Writer.document_lambda`."""
         self._document = Term("d", shape)
+        self._reads_spare_names = self._has_guards = purpose != "index"
         terms = [self.path(names, has_defaults=purpose != "index order") for names in paths]
         if purpose == "result":
             terms = list(map(_as_spelled, terms))
@@ -776,6 +799,13 @@ class PathWriter(FieldReader):
             return _finished("lambda d", terms[0], purpose)
         pairs = zip(map(key_of_path, paths), map(returned, terms), strict=True)
         return f"lambda d: {{{', '.join(f'{key!r}: {it.text}' for key, it in pairs)}}}", UNKNOWN
+
+
+def _is_path(node: ast.expr) -> bool:
+    """Whether an expression only reads attributes. Its index is one on the stored path."""
+    while isinstance(node, ast.Attribute):
+        node = node.value
+    return isinstance(node, ast.Name)
 
 
 def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
