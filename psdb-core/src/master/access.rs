@@ -4,9 +4,9 @@
 //! a node asks with the version that it has ─► newer rules at once, or when they change
 //! a change ─► committed ─► the nodes fetch it ─► they ask again, so they have it ─► the answer
 //! ```
-//! So when a command such as `user revoke` ends, every node obeys it that the masters have heard a
-//! short time ago. Others may be cut off; they obey when they reach the masters again. A new leader
-//! counts all living nodes as heard when it began to lead.
+//! A change waits for the nodes that the masters have heard a short time ago. A new leader counts
+//! all living nodes as heard when it began to lead. The others may be down or cut off, which the
+//! masters cannot tell apart. So the answer names every node that has not confirmed the change.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -99,9 +99,14 @@ impl Followers {
                 }
             }
         };
-        if env.timeout(OBEY_TIMEOUT, all).await.is_err() {
-            tracing::warn!("some nodes have not fetched the new rules for users yet");
-        }
+        let _ = env.timeout(OBEY_TIMEOUT, all).await;
+    }
+
+    /// Those of these nodes that have not confirmed this version.
+    fn behind(&self, mut nodes: Vec<String>, version: u64) -> Vec<String> {
+        let known = self.known.lock();
+        nodes.retain(|name| known.get(name).is_none_or(|node| node.version < version));
+        nodes
     }
 }
 
@@ -127,8 +132,9 @@ impl Core {
                 Ok(self.newer_rules(known, wait.min(timeout / 3 * 2)).await)
             }
             AccessRequest::Change { request, change } => {
-                self.change_access(sender.write(request), change, timeout).await?;
-                Ok(AccessResponse::Changed)
+                let unconfirmed =
+                    self.change_access(sender.write(request), change, timeout).await?;
+                Ok(AccessResponse::Changed { unconfirmed })
             }
         }
     }
@@ -151,12 +157,13 @@ impl Core {
         }
     }
 
+    /// Returns the nodes that have not confirmed the change.
     async fn change_access(
         &self,
         write: ClientWrite,
         change: AccessChange,
         timeout: Duration,
-    ) -> Answer<()> {
+    ) -> Answer<Vec<String>> {
         let change = checked(change)?;
         let mut key = [0; 32];
         for part in key.chunks_mut(8) {
@@ -167,19 +174,23 @@ impl Core {
 
         let version = self.group.state().access().version;
         self.followers.changed.send_replace(());
-        if self.has_followers.load(Ordering::Relaxed) {
-            self.followers.expect(self.living_nodes(), self.health.leading_since());
+        let has_followers = self.has_followers.load(Ordering::Relaxed);
+        if has_followers {
+            let living = self.nodes(|status| status == WorkerStatus::Alive);
+            self.followers.expect(living, self.health.leading_since());
         }
         self.followers.wait_for(&self.env, version).await;
-        Ok(())
+        let all = if has_followers { self.nodes(|_| true) } else { Vec::new() };
+        Ok(self.followers.behind(all, version))
     }
 
-    /// The names of all masters, and of the workers that are alive.
-    fn living_nodes(&self) -> Vec<String> {
+    /// The names of all masters, and of the workers whose status fits.
+    fn nodes(&self, fits: fn(WorkerStatus) -> bool) -> Vec<String> {
         let metadata = self.group.state();
-        let workers = metadata.workers().filter(|worker| worker.status == WorkerStatus::Alive);
+        let workers = metadata.workers().filter(|worker| fits(worker.status));
         let masters = self.masters().into_iter().map(|master| master.name);
-        masters.chain(workers.map(|worker| worker.name.clone())).collect()
+        let names: BTreeSet<_> = masters.chain(workers.map(|it| it.name.clone())).gather();
+        names.into_iter().collect()
     }
 }
 

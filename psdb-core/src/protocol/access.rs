@@ -324,6 +324,18 @@ impl AccessChange {
         operation.need(subject)
     }
 
+    /// Whether a request that was allowed before it may be refused afterwards.
+    pub(crate) fn takes_access_away(&self) -> bool {
+        matches!(
+            self,
+            AccessChange::Revoke { .. }
+                | AccessChange::RevokeToken { .. }
+                | AccessChange::DeleteUser { .. }
+                | AccessChange::SetPassword { .. }
+                | AccessChange::Require(true)
+        )
+    }
+
     /// The operation that makes this change, and its subject.
     pub fn operation(&self) -> (Operation, &str) {
         match self {
@@ -373,7 +385,10 @@ pub enum AccessRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessResponse {
     /// The change was made.
-    Changed,
+    Changed {
+        /// The nodes that may still have the rules before it.
+        unconfirmed: Vec<String>,
+    },
     /// All rules. An answer to [`AccessRequest::List`] has no secrets.
     Rules(AccessRules),
     /// The node has the newest rules.

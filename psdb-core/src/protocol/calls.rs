@@ -147,7 +147,8 @@ calls! {
 calls! {
     AccessRequest, AccessResponse, [Access];
 
-    ChangeAccess as Change { request: RequestId, change: AccessChange } -> () { Changed => () }
+    ChangeAccess as Change { request: RequestId, change: AccessChange }
+        -> Vec<String> { Changed { unconfirmed } => unconfirmed }
     GetAccess as List {} -> AccessRules { Rules(rules) => rules }
     FollowAccess as Follow { node: String, known: u64, wait: Duration, warnings: Vec<String> }
         -> Option<AccessRules> { Rules(rules) => Some(rules), Unchanged => None }

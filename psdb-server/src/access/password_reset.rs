@@ -56,7 +56,9 @@ async fn set(reset: PasswordReset, master: &str, client: &Client) -> Result<(), 
     let action = format!("ResetPassword of user '{user}' from the disk of master '{master}'");
     let record = AuditRecord { mode: AuditMode::Admin, action, ..AuditRecord::default() };
     audit::write(AuditMode::Admin, &record, None, "BEGUN");
-    let changed = client.change_access(AccessChange::SetPassword { name: user, password }).await;
+    // The other nodes may still be starting.
+    let change = AccessChange::SetPassword { name: user, password };
+    let changed = client.store_access_change(change).await.map(drop);
     let result = changed.as_ref().map_or_else(|error| error.code().as_str(), |()| "OK");
     audit::write(AuditMode::Admin, &record, None, result);
     changed

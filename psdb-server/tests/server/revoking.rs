@@ -191,3 +191,27 @@ async fn an_undo_and_a_copy_end_with_the_permission_of_their_user() {
     assert_eq!(undone.expect_err("it has no right").code(), tonic::Code::PermissionDenied);
     assert!(films.count_all().await.expect("counts").count > 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_fails_until_every_node_enforces_it() {
+    let mut cluster = Processes::start(1, 2, 1).await;
+    let client = cluster.client(&["m1"]).await;
+    create_user(&client, "leaver", "write:films").await;
+    let right = || Right::parse("write:films").expect("a right");
+    let revoke =
+        || client.change_access(AccessChange::Revoke { name: "leaver".into(), right: right() });
+
+    cluster.node("w2").signal("-STOP");
+    let error = revoke().await.expect_err("w2 has the former rules");
+    assert!(
+        error.to_string().starts_with("node 'w2' is unavailable: the change is stored"),
+        "{error}"
+    );
+    assert_eq!(error.outcome(), psdb::Outcome::Unknown);
+    assert!(client.access().await.expect("lists").users["leaver"].rights.is_empty());
+
+    let grant = AccessChange::Grant { name: "leaver".into(), right: right() };
+    client.change_access(grant).await.expect("a new permission does not need all nodes");
+    cluster.node("w2").signal("-CONT");
+    eventually("all nodes enforce it", WAIT, revoke).await;
+}

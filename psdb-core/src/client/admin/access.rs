@@ -8,9 +8,7 @@ use crate::client::Client;
 use crate::client::route::router::attempts_before;
 use crate::protocol::calls;
 use crate::protocol::{AccessChange, AccessRules, NodeProblem, Right};
-#[cfg(doc)]
-use crate::types::Error;
-use crate::types::{DatabaseId, Result};
+use crate::types::{DatabaseId, Error, Outcome, Result};
 
 impl Client {
     /// Returns all users, permissions and tokens, without their secrets.
@@ -23,15 +21,39 @@ impl Client {
         self.ask(calls::GetAccess {}).await
     }
 
-    /// Changes users, permissions or tokens. Returns when all nodes obey that the masters have
-    /// heard a short time ago.
+    /// Changes users, permissions or tokens. A change that takes access away succeeds only if all
+    /// nodes enforce it.
     ///
     /// # Errors
     ///
     /// [`Error::UserNotFound`], [`Error::UserExists`], [`Error::InvalidRequest`];
-    /// [`Error::Unavailable`].
+    /// [`Error::Unavailable`], also if the change is stored and a node has not confirmed it.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn change_access(&self, change: AccessChange) -> Result<()> {
+        let takes_away = change.takes_access_away();
+        let unconfirmed = self.store_access_change(change).await?;
+        if unconfirmed.is_empty() || !takes_away {
+            return Ok(());
+        }
+
+        let nodes = if unconfirmed.len() == 1 { "node" } else { "each of the nodes" };
+        Err(Error::Unavailable {
+            what: format!("{nodes} '{}'", unconfirmed.join("', '")),
+            reason: "the change is stored, and all other nodes enforce it. A node that is down \
+                     gets it when it starts. One that runs without contact to the masters still \
+                     allows the former access, so stop it or repair its network"
+                .into(),
+            outcome: Outcome::Unknown,
+        })
+    }
+
+    /// As [`Client::change_access`], but returns the nodes that have not confirmed the change.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::change_access`], if the change may not be stored.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn store_access_change(&self, change: AccessChange) -> Result<Vec<String>> {
         let request = |request| calls::ChangeAccess { request, change: change.clone() };
         self.scope.check_alone("changing users")?;
         let deadline = self.router.deadline(self.timeout);
