@@ -55,7 +55,7 @@
 //! those of the lowest layers are on the pages of the inner crates.
 //!
 //! **See also:** the crate `psdb` for connections over a network, `psdb-server` and `psdb-cli` for
-//! programs, and `docs/architecture.md` for the layers of the modules.
+//! programs, and `docs/internals/architecture.md` for the layers of the modules.
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod backup;

@@ -28,8 +28,8 @@
 //! 5. A file is removed or overwritten only if its name and its content show that a backup has
 //!    written it.
 //!
-//! **See also:** `client::backup::save` and `client::backup::restore`; `docs/format.md` describes
-//! every byte.
+//! **See also:** `client::backup::save` and `client::backup::restore`; `docs/internals/format.md`
+//! describes every byte.
 
 mod directory;
 mod documents;

@@ -7,7 +7,7 @@
 //! A worker keeps nothing for a reader between two requests.
 //!
 //! **See also:** `feed_record` for the bytes of a record, and
-//! `docs/decisions/0045-the-feed-is-part-of-the-shard.md`.
+//! `docs/internals/decisions/0045-the-feed-is-part-of-the-shard.md`.
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@
 //! The mark is one of the definitions of a database, so it takes their way to the shards.
 //!
 //! **See also:** `client::migration`, which takes the steps;
-//! `docs/decisions/0053-a-client-carries-a-migration.md`.
+//! `docs/internals/decisions/0053-a-client-carries-a-migration.md`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@
 //! ```
 //! The copy is a database with a new id. So the id in a request says which shards its client means.
 //!
-//! **See also:** `docs/decisions/0051-resharding-copies-and-switches.md`.
+//! **See also:** `docs/internals/decisions/0051-resharding-copies-and-switches.md`.
 
 use std::time::Duration;
 

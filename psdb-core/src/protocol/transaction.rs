@@ -6,7 +6,7 @@
 //! Pin on each shard ─► Read on each ─► reads from the pinned states ─► Unpin
 //! ```
 //!
-//! **See also:** `docs/decisions/0036-votes-are-the-decision.md`.
+//! **See also:** `docs/internals/decisions/0036-votes-are-the-decision.md`.
 
 use std::time::Duration;
 

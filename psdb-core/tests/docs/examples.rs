@@ -24,7 +24,7 @@ fn every_rust_block_of_the_manual_is_compiled() {
     let sources = sources.map(without_layout);
     let mut checked = 0;
     // The blocks of the README are tests of their own, in the package `psdb`.
-    for page in pages_in("docs") {
+    for page in ["docs", "docs/internals"].into_iter().flat_map(pages_in) {
         for block in blocks(&read(&page), "rust") {
             checked += 1;
             let text = without_layout(&block);

@@ -26,7 +26,7 @@ fn the_limits_in_the_manual_are_those_of_the_source() {
     for (row, value) in [
         ("size as JSON", format!("{} MiB", Limits::DEFAULT.document_bytes as u64 / MIB)),
         (
-            "size of the [stored form](format.md#documents)",
+            "size of the [stored form](internals/format.md#documents)",
             format!("{} MiB", Limits::STORED_BYTES as u64 / MIB),
         ),
         (

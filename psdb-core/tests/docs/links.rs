@@ -15,7 +15,7 @@ fn links_and_paths_of_the_manual_exist() {
     let mut checked = 0;
     let mut wrong = Vec::new();
 
-    let folders = [".", "docs", "docs/benchmarks", "docs/decisions"];
+    let folders = [".", "docs", "docs/benchmarks", "docs/internals", "docs/internals/decisions"];
     for page in folders.into_iter().flat_map(pages_in) {
         let text = without_code(&read(&page));
         let folder = Path::new(&page).parent().expect("it is a file");

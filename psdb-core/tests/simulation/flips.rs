@@ -126,7 +126,7 @@ pub(crate) fn flip_log(world: &World, disk: &SimDisk, node: &str) -> bool {
     bytes.is_some_and(|bytes| flip(disk, path, Some(bytes), draw).is_ok())
 }
 
-/// The offsets of the batches of a segment, by `docs/format.md`.
+/// The offsets of the batches of a segment, by `docs/internals/format.md`.
 fn batch_starts(disk: &SimDisk, path: &Path) -> std::io::Result<Vec<usize>> {
     let file = disk.open(path, OpenMode::Read)?;
     let mut bytes = vec![0; file.len()? as usize];

@@ -12,7 +12,7 @@
 //! 3. The calls of an attempt take turns, and none begins after its end. A write that needs several
 //!    requests keeps its turn for all of them.
 //!
-//! **See also:** `docs/decisions/0036-votes-are-the-decision.md`.
+//! **See also:** `docs/internals/decisions/0036-votes-are-the-decision.md`.
 
 mod attempt;
 mod claims;

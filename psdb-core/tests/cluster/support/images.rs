@@ -1,4 +1,4 @@
-//! Finds compressed pages in the bytes of a page file, by `docs/format.md`.
+//! Finds compressed pages in the bytes of a page file, by `docs/internals/format.md`.
 
 /// The offsets of the superblocks and images that have `text`, including those in free sectors.
 pub(crate) fn images_with(file: &[u8], text: &str) -> Vec<u64> {

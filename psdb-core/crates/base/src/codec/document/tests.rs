@@ -161,7 +161,7 @@ fn documents_have_one_encoding_where_tables_grow_wider() {
 
 #[test]
 fn the_dump_in_the_docs_is_a_document() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/format.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/internals/format.md");
     let page = std::fs::read_to_string(path).expect("readable");
     let (_, dump) = page.split_once("```text\n# document\n").expect("a dump of a document");
     let lines = dump.lines().take_while(|line| *line != "```");

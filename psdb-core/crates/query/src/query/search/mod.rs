@@ -10,7 +10,7 @@
 //! lambdas compute every result from its document. Only `candidates=N` changes an answer.
 //!
 //! **See also:** `eval::search` for the functions, `plan::ranking` for the sorts that indexes
-//! serve, and `docs/decisions/0054-search-indexes-give-bounds.md`.
+//! serve, and `docs/internals/decisions/0054-search-indexes-give-bounds.md`.
 
 pub(super) mod analysis;
 pub(super) mod best;

@@ -1,4 +1,4 @@
-//! Checks `docs/format.md`: its dumps must be those of files that are written here.
+//! Checks `docs/internals/format.md`: its dumps must be those of files that are written here.
 //!
 //! With `PSDB_UPDATE_SCRIPTS=1` the dumps are written into the document instead of being compared.
 
@@ -91,7 +91,7 @@ fn the_dumps_in_the_docs_are_those_of_real_files() {
         ("identity", dump(&identity, 0, identity.len())),
     ];
 
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/format.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/internals/format.md");
     let mut text = std::fs::read_to_string(&path).unwrap();
     for (name, expected) in dumps {
         let opening = format!("```text\n# {name}\n");

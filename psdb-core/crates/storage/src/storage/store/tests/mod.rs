@@ -10,7 +10,7 @@
 //! - `packing`: sparse leaves become few, and the estimate of that is right.
 //! - `compression`: the sizes of images, their moves, the page map, and the change of version.
 //! - `threads`: readers and checkpoints beside the writer.
-//! - `format`: the dumps in `docs/format.md`.
+//! - `format`: the dumps in `docs/internals/format.md`.
 //! - `golden`: readable scripts of splits, merges, free pages and recovery.
 //!
 //! Power loss is simulated. The simulated disk loses more than any real one.

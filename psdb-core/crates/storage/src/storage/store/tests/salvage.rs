@@ -120,7 +120,7 @@ fn a_lost_page_map_is_made_again() {
     let trees = example(&disk, true);
     let file = disk.open(path(), OpenMode::Read).unwrap();
     for superblock_end in [8_192, 16_384] {
-        // The first sector of its map, by `docs/format.md`.
+        // The first sector of its map, by `docs/internals/format.md`.
         let mut sector = [0; 8];
         file.read_exact_at(&mut sector[..5], superblock_end - 17).unwrap();
         invert(&disk, u64::from_le_bytes(sector));
