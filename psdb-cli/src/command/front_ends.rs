@@ -1,5 +1,5 @@
-//! Proves that Rust, gRPC, the shell and Python have every operation and every option, or a stated
-//! reason why not, and makes the tables of `docs/operations.md`.
+//! Proves that each front end has every operation and every option, or a stated reason why not,
+//! and makes the tables of `docs/operations.md`.
 //!
 //! A call in Rust has to compile. A method of gRPC comes from the table that the server uses. A
 //! command has to parse, and says itself which operation it is. The tests of the Python package
@@ -13,7 +13,7 @@ use psdb::files::{Export, Import};
 use psdb::operations::{Documents, Effect, GroupOrder, GroupSpec, LimitClass, Operation};
 use psdb::proto::v1;
 use psdb::protocol::{AccessChange, Need, Right};
-use psdb::wire::methods::METHODS;
+use psdb::wire::methods::{HTTP_ROUTES, METHODS};
 use psdb::{Address, Client, Connector, Database, DocumentId, Lock, ShardId, Transaction};
 
 use crate::parse;
@@ -268,6 +268,19 @@ fn in_grpc(operation: Operation) -> Cell {
     }
 }
 
+fn in_http(operation: Operation) -> Cell {
+    use Operation as O;
+    let is_own = |method: &str| METHODS.iter().any(|it| it.1 == method && it.2 == operation);
+    let routes = HTTP_ROUTES.iter().filter(|it| is_own(it.1)).map(|it| it.0);
+    let routes = routes.collect::<Vec<_>>().join("`, `");
+    match operation {
+        _ if !routes.is_empty() => Ok(routes),
+        O::PipelineInto => in_http(O::Pipeline),
+        O::Begin | O::BeginReadOnly | O::Commit | O::Abort => Err("a transaction is one batch"),
+        _ => Err(in_grpc(operation).expect_err("each other method of gRPC has a route")),
+    }
+}
+
 fn in_shell(operation: Operation) -> Cell {
     use Operation as O;
     let command = COMMANDS.lines().find(|line| operation_of(line) == operation);
@@ -495,13 +508,26 @@ fn shown(cells: &[Cell]) -> String {
     cells.iter().map(shown).collect::<Vec<_>>().join(" | ")
 }
 
+/// The tests of the server compare these words with what each user can really call.
+fn permission(operation: Operation) -> String {
+    match operation.need("") {
+        _ if operation.is_open() => "no user".to_owned(),
+        Need::Database(role, _) => format!("`{}`", role.as_str()),
+        Need::Cluster => "`cluster`".to_owned(),
+        Need::Own(_) => "that user, or `cluster`".to_owned(),
+        Need::User | Need::Node => "any user".to_owned(),
+    }
+}
+
 #[test]
 fn each_front_end_has_each_operation_or_a_reason() {
     let mut operations =
-        "| operation | Rust | gRPC | shell | Python | limit | audit |\n".to_owned();
-    operations.push_str("|---|---|---|---|---|---|---|\n");
+        "| operation | Rust | gRPC | shell | Python | HTTP | needs | limit | audit |\n".to_owned();
+    operations.push_str("|---|---|---|---|---|---|---|---|---|\n");
     for operation in Operation::ALL.iter().copied() {
-        let cells = shown(&[in_rust, in_grpc, in_shell, in_python].map(|cell| cell(operation)));
+        let front_ends = [in_rust, in_grpc, in_shell, in_python, in_http];
+        let cells = shown(&front_ends.map(|cell| cell(operation)));
+        let needs = permission(operation);
         let limit = match operation.limit_class() {
             LimitClass::Query => "queries",
             LimitClass::Claim => "lock requests",
@@ -513,7 +539,7 @@ fn each_front_end_has_each_operation_or_a_reason() {
             Effect::Writes => "writes",
             Effect::Administers => "admin",
         };
-        writeln!(operations, "| {operation:?} | {cells} | {limit} | `{audit}` |")
+        writeln!(operations, "| {operation:?} | {cells} | {needs} | {limit} | `{audit}` |")
             .expect("a string has room");
     }
 
@@ -527,32 +553,4 @@ fn each_front_end_has_each_operation_or_a_reason() {
     let page = std::fs::read_to_string(path).expect("the manual has this page");
     let is_current = page.contains(&operations) && page.contains(&shared);
     assert!(is_current, "docs/operations.md needs these tables:\n\n{operations}\n{shared}");
-}
-
-/// The tests of the server compare the permissions of the gRPC methods with the manual. This one
-/// covers the operations that have no method of their own, and those that need less than it shows.
-#[test]
-fn the_manual_has_the_permissions_that_no_method_shows() {
-    let mut table = "| operation | needs |\n|---|---|\n".to_owned();
-    for operation in Operation::ALL.iter().copied() {
-        let has_own_method = in_grpc(operation).is_ok()
-            && !matches!(operation, Operation::PipelineInto | Operation::BeginReadOnly);
-        let needs_less = operation.is_open() || matches!(operation.need(""), Need::Own(_));
-        if has_own_method && !needs_less {
-            continue;
-        }
-
-        let permission = match operation.need("") {
-            _ if operation.is_open() => "no user".to_owned(),
-            Need::Database(role, _) => format!("`{}`", role.as_str()),
-            Need::Cluster => "`cluster`".to_owned(),
-            Need::Own(_) => "that user, or `cluster`".to_owned(),
-            Need::User | Need::Node => "any user".to_owned(),
-        };
-        writeln!(table, "| {operation:?} | {permission} |").expect("a string has room");
-    }
-
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security.md");
-    let page = std::fs::read_to_string(path).expect("the manual has this page");
-    assert!(page.contains(&table), "docs/security.md needs this table:\n\n{table}");
 }

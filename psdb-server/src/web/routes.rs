@@ -152,17 +152,19 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_route_with_its_method() {
-        let row = |(line, method, _): &(&str, &str, &str)| format!("| `{line}` | `{method}` |");
-        let rows: BTreeSet<_> = HTTP_ROUTES.iter().map(row).collect();
-
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/http.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md");
         let page = std::fs::read_to_string(path).expect("the manual has this page");
-        let table = page.lines().skip_while(|line| !line.starts_with("| route | method")).skip(2);
-        let listed = table.take_while(|line| !line.is_empty()).map(str::to_owned).collect();
-        let wrong: Vec<_> = rows.symmetric_difference(&listed).collect();
-        assert!(
-            wrong.is_empty(),
-            "docs/http.md lacks these rows, or has them in excess: {wrong:#?}"
-        );
+        let rows = page.lines().map(|row| row.split(" | ").collect::<Vec<_>>());
+        let rows: Vec<_> = rows.filter(|cells| cells.len() == 9).collect();
+
+        for (line, method, _) in HTTP_ROUTES {
+            let row = rows.iter().find(|cells| cells[5].contains(&format!("`{line}`")));
+            let has_method = row.is_some_and(|cells| cells[2].contains(&format!("`{method}`")));
+            assert!(has_method, "docs/operations.md has no row with {line} and {method}");
+        }
+
+        let listed = rows.iter().flat_map(|cells| cells[5].split('`').skip(1).step_by(2));
+        let served: BTreeSet<&str> = HTTP_ROUTES.iter().map(|it| it.0).collect();
+        assert_eq!(listed.collect::<BTreeSet<_>>(), served);
     }
 }

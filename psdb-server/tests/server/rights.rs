@@ -1,12 +1,10 @@
 //! Proves who may do what: every call of the API and every message of the Rust client is tried with
-//! each role. The table in the manual is the result.
+//! each role. The result is compared with the table in the manual.
 //!
 //! Most calls name things that do not exist. Rights are checked first, so who may do it gets
 //! another error than who may not.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -32,10 +30,7 @@ use psdb::{
 use tonic::transport::Channel;
 
 use super::support::processes::channel;
-use super::support::users::{RIGHTS, Served, call, create_user, with_token};
-
-/// The columns of the table for the users of [`RIGHTS`].
-const COLUMNS: &str = "no permission | `read` | `write` | `admin` | `cluster`";
+use super::support::users::{RIGHTS, Served, allowed_by_manual, call, create_user, with_token};
 
 /// A request for each method of the API, about the database or the lock `films`.
 fn calls() -> BTreeMap<&'static str, Vec<u8>> {
@@ -296,10 +291,7 @@ fn methods() -> BTreeSet<String> {
     methods.collect()
 }
 
-/// Methods with the same answers, and these answers.
-type Rows = BTreeMap<Vec<bool>, Vec<String>>;
-
-/// Every method with every user. The result is the table of the manual.
+/// Every method with every user, beside the table of the manual.
 #[tokio::test]
 async fn the_manual_says_who_may_call_what() {
     let served = Served::start().await;
@@ -308,7 +300,6 @@ async fn the_manual_says_who_may_call_what() {
     let known: BTreeSet<String> = calls.keys().map(|name| (*name).to_owned()).collect();
     assert_eq!(known, methods(), "the methods of the test, and those of the API");
 
-    let mut rows = Rows::new();
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
     let others = [
         ("health checks", "/grpc.health.v1.Health/Check".to_owned(), Vec::new()),
@@ -332,24 +323,10 @@ async fn the_manual_says_who_may_call_what() {
             assert!(code != tonic::Code::Unauthenticated || is_open, "{name}");
             allowed.push(code != tonic::Code::PermissionDenied);
         }
-        let shown = name.split_once('/').map_or(name.to_owned(), |(_, name)| format!("`{name}`"));
-        rows.entry(allowed).or_default().push(shown);
+        // Health checks and reflection are no operations, and every user may call them.
+        let method = name.split_once('/').map(|(_, method)| method);
+        assert_eq!(allowed, method.map_or([true; 5], allowed_by_manual), "{name}");
     }
-    check_table(&rows);
-}
-
-/// Compares the table of the manual with the result.
-fn check_table(rows: &Rows) {
-    let mut table = format!("| may call | {COLUMNS} |\n|---|---|---|---|---|---|\n");
-    // Those that most users may call come first.
-    for (allowed, names) in rows.iter().rev() {
-        let cells = allowed.iter().map(|allowed| if *allowed { "yes" } else { "" });
-        let cells = cells.collect::<Vec<_>>().join(" | ");
-        writeln!(table, "| {} | {cells} |", names.join(", ")).expect("memory");
-    }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/security.md");
-    let page = std::fs::read_to_string(page).expect("the manual has this page");
-    assert!(page.contains(&table), "docs/security.md needs this table:\n\n{table}");
 }
 
 /// A new id for each request, so that none gets the answer of an earlier one.

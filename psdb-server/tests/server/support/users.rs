@@ -19,6 +19,24 @@ pub(crate) const PASSWORD: &str = "correct horse";
 /// The users of the test, by their only right. The first has none.
 pub(crate) const RIGHTS: [&str; 5] = ["", "read:films", "write:films", "admin:films", "cluster"];
 
+/// For each of [`RIGHTS`], whether the manual lets it call this method of gRPC. The subject of the
+/// call is `films`, or another user.
+pub(crate) fn allowed_by_manual(method: &str) -> [bool; 5] {
+    let page = include_str!("../../../../docs/operations.md");
+    let name = format!("`{method}`");
+    let mut rows = page.lines().map(|row| row.split(" | ").collect::<Vec<_>>());
+    let row = rows.find(|cells| cells.len() == 9 && cells[2].contains(&name));
+    let row = row.unwrap_or_else(|| panic!("{method} is in no row of docs/operations.md"));
+    match row[6] {
+        "no user" | "any user" => [true; 5],
+        "`read`" => [false, true, true, true, false],
+        "`write`" => [false, false, true, true, false],
+        "`admin`" => [false, false, false, true, false],
+        "`cluster`" | "that user, or `cluster`" => [false, false, false, false, true],
+        needs => panic!("{method} needs {needs}, which is no permission"),
+    }
+}
+
 /// Sends and receives messages without reading them.
 #[derive(Default)]
 struct Unread;

@@ -10,7 +10,7 @@ use super::{Answer, JSON, Web, start};
 use crate::metrics::scrape;
 use crate::support::deadline::eventually;
 use crate::support::processes::channel;
-use crate::support::users::{RIGHTS, Served};
+use crate::support::users::{RIGHTS, Served, allowed_by_manual};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -42,12 +42,8 @@ fn user(served: &Served, right: &str) -> Web {
 #[tokio::test]
 async fn each_route_obeys_the_table_of_the_manual() {
     let served = Served::start().await;
-    let page = include_str!("../../../../docs/security.md");
     let stranger = Web { address: served.address.clone(), token: None };
     for (line, method) in routes(&stranger).await {
-        let row =
-            page.lines().find(|row| row.starts_with("| `") && row.contains(&format!("`{method}`")));
-        let cells = row.unwrap_or_else(|| panic!("{method} is in no row")).split('|').skip(2);
         let body = match method.as_str() {
             "RequireUsers" => r#"{"required": true}"#,
             "Watch" if line.starts_with("POST") => r#"{"after": "forged"}"#,
@@ -56,9 +52,9 @@ async fn each_route_obeys_the_table_of_the_manual() {
         };
         assert_eq!(stranger.json(&line, body).await.status, 401, "{line}");
 
-        for (right, cell) in RIGHTS.into_iter().zip(cells) {
+        for (right, is_allowed) in RIGHTS.into_iter().zip(allowed_by_manual(&method)) {
             let answer = user(&served, right).json(&line, body).await;
-            assert_eq!(answer.status != 403, cell.trim() == "yes", "{line}, '{right}': {answer:?}");
+            assert_eq!(answer.status != 403, is_allowed, "{line}, '{right}': {answer:?}");
             assert!(answer.status != 401 || method == "Login", "{line}");
         }
     }
