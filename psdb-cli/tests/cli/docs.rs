@@ -97,7 +97,6 @@ fn commands_print_what_the_manual_shows() {
         "shell",
         "queries",
         "pipelines",
-        "windows",
         "query-language",
         "indexes",
         "search",

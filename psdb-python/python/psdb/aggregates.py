@@ -3,7 +3,7 @@
     films.pipeline().group("director", films=aggregates.count(), first=aggregates.min("year"))
 
 Missing values and None are left out. The functions from `row_number` on are only for windows.
-`docs/pipelines.md` and `docs/windows.md` have the exact rules.
+`docs/pipelines.md` has the exact rules.
 """
 
 from typing import Any, NamedTuple
