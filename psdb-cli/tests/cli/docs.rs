@@ -1,8 +1,8 @@
 //! Proves that the manual shows the shell as it is: what commands print, which commands, options
 //! and exit codes exist, and the name of every error.
 //!
-//! Lines that begin with `psdb>` are run, page by page, and what follows them is compared with what
-//! `psdb` prints. `...` stands for any text.
+//! Lines that begin with a prompt are run, page by page, and what follows them is compared with
+//! what `psdb` prints. `...` stands for any text.
 
 #[path = "../../src/exit.rs"]
 #[allow(dead_code, reason = "only the exit codes of errors are compared")]
@@ -28,18 +28,26 @@ fn read(path: &str) -> String {
     fs::read_to_string(repository().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
+/// The command of a line: what follows a prompt, or the argument in the README's first command.
+fn command_in(line: &str) -> Option<&str> {
+    let typed = ["psdb> ", "psdb films> "].into_iter().find_map(|it| line.strip_prefix(it));
+    let argument = line.strip_prefix("$ cargo run --profile quick --bin psdb -- '");
+    typed.or_else(|| argument?.strip_suffix('\''))
+}
+
 /// The commands of a page, and the lines that the page shows as their output.
 fn transcript(page: &str) -> (Vec<&str>, Vec<&str>) {
     let mut commands = Vec::new();
     let mut printed = Vec::new();
     let mut in_shell = false;
     for line in page.lines() {
-        if let Some(command) = line.strip_prefix("psdb> ") {
+        if let Some(command) = command_in(line) {
             in_shell = true;
             commands.push(command);
         } else if line.starts_with("```") {
             in_shell = false;
-        } else if in_shell {
+        } else if in_shell && !line.ends_with(" ms)") {
+            // Only a terminal gets the summary with the time.
             printed.push(line);
         }
     }
