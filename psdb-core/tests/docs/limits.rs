@@ -41,10 +41,10 @@ fn the_limits_in_the_manual_are_those_of_the_source() {
         ("index", format!("1 to {} bytes", Limits::INDEX_NAME_BYTES)),
         ("indexes of a database", Limits::INDEXES.to_string()),
         ("fields of an index", Limits::INDEX_FIELDS.to_string()),
-        ("check constraint", format!("1 to {} bytes", Limits::RULE_NAME_BYTES)),
-        ("check constraints of a database", Limits::RULES.to_string()),
+        ("rule", format!("1 to {} bytes", Limits::RULE_NAME_BYTES)),
+        ("rules of a database", Limits::RULES.to_string()),
         (
-            "lambda of a check constraint, or of the condition of a unique index",
+            "lambda of a rule, or of the condition of a unique index",
             format!("{} KiB", Limits::RULE_BYTES >> 10),
         ),
         ("text", format!("{} KiB", lambdas::TEXT_BYTES >> 10)),
