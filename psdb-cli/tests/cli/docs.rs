@@ -109,6 +109,7 @@ fn commands_print_what_the_manual_shows() {
         "indexes",
         "search",
         "locks",
+        "feed",
         "import-and-export",
         "from-mongodb",
     ];
