@@ -102,6 +102,7 @@ fn commands_print_what_the_manual_shows() {
     const FILMS: [&str; 3] = ["create films", "use films", "import examples/films.ndjson"];
     let pages = [
         "quickstart",
+        "concepts",
         "shell",
         "queries",
         "pipelines",
