@@ -111,6 +111,7 @@ fn commands_print_what_the_manual_shows() {
         "search",
         "locks",
         "feed",
+        "limits",
         "import-and-export",
         "from-mongodb",
     ];
