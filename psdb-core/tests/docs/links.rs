@@ -21,7 +21,7 @@ fn links_and_paths_of_the_manual_exist() {
         let folder = Path::new(&page).parent().expect("it is a file");
         let links = link.captures_iter(&text).map(|found| found[1].to_owned());
 
-        for target in links.filter(|target| !target.starts_with("http")) {
+        for target in links.filter(|target| !target.contains("://")) {
             checked += 1;
             let (file, heading) = target.split_once('#').unwrap_or((&target, ""));
             let file = if file.is_empty() { Path::new(&page).into() } else { folder.join(file) };
