@@ -28,7 +28,7 @@ def warn(message: str, category: type[Warning] = SkippedWarning) -> None:
 def check_read(skipped: Skipped) -> None:
     """Raises if a lambda needed a field that a validator of the model may supply."""
     if skipped and UNREAD in skipped[2]:
-        name = skipped[2].split(UNREAD, 1)[1].rstrip("'\"")
+        name = skipped[2].split(UNREAD, 1)[1].split("'")[0]
         raise InvalidValue(
             f"the document {skipped[1]!r} lacks the field {name!r}, and PSDB cannot run the "
             "validator that may supply it; store such documents in the present form with "

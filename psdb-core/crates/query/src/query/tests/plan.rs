@@ -83,6 +83,8 @@ fn field() -> impl Strategy<Value = String> {
             "d.get('a', ['a', 1])", "(d.get('c') or {}).get('x')", "(d['c'] or {})['x']",
         ]).prop_map(str::to_owned),
         2 => (prop::sample::select(FIELDS.to_vec()), computed()).prop_map(|(f, c)| format!("d.get('{f}', {c})")),
+        3 => (prop::sample::select(FIELDS.to_vec()), computed(), "(\\['x'\\])?")
+            .prop_map(|(f, c, inner)| format!("(d['{f}'] if '{f}' in d else {c}){inner}")),
     ]
 }
 
@@ -169,8 +171,12 @@ fn question_about_times() -> impl Strategy<Value = Question> {
         2 => "d\\['b'\\] == [01]|True",
     ];
     let filter = (prop::collection::vec(condition, 1..3), " and | or ");
-    let key =
-        prop::sample::select(vec![AT, "d['a']", "d.get('a') and datetime.fromisoformat(d.a)"]);
+    let key = prop::sample::select(vec![
+        AT,
+        "d['a']",
+        "d.get('a') and datetime.fromisoformat(d.a)",
+        "datetime.fromisoformat(d['a'] if 'a' in d else '2021-01-01')",
+    ]);
     let order = prop::option::of((key.prop_map(str::to_owned), any::<bool>()));
     (filter, order, prop::option::weighted(0.7, 0..9_u64), 1..9_usize).prop_map(
         |((parts, word), order, limit, page)| Question {

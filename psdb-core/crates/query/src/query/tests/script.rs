@@ -115,6 +115,9 @@ impl Statistics for ScriptedStatistics {
     ) -> crate::types::Result<Estimate> {
         let of_index = self.entries.iter().filter(|(name, _, _)| name == index.as_str());
         let within = of_index.filter(|(_, value, _)| {
+            if value == "missing" {
+                return low == [crate::codec::key::MISSING];
+            }
             let (_, key) = Program::compile(&format!("lambda d: {value}")).map_or_else(
                 |error| panic!("{value}: {error}"),
                 |program| (0, constant(program.code()).map(|value| whole_key(&value))),
@@ -126,8 +129,8 @@ impl Statistics for ScriptedStatistics {
 }
 
 /// `index FIELD,FIELD` declares an index, `documents N` the number of documents, `bytes N` their
-/// size together, and `entries INDEX VALUE N` how many entries have a value. Every other line is a
-/// lambda to plan. `sort LAMBDA [desc]` and `limit N` may follow it.
+/// size together, and `entries INDEX VALUE N` how many entries have a value, or are `missing`.
+/// Every other line is a lambda to plan. `sort LAMBDA [desc]` and `limit N` may follow it.
 #[test]
 fn plans_use_indexes() {
     run_scripts("query/testscripts/planner", |commands| {
