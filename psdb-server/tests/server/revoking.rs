@@ -213,5 +213,10 @@ async fn a_revocation_fails_until_every_node_enforces_it() {
     let grant = AccessChange::Grant { name: "leaver".into(), right: right() };
     client.change_access(grant).await.expect("a new permission does not need all nodes");
     cluster.node("w2").signal("-CONT");
-    eventually("all nodes enforce it", WAIT, revoke).await;
+    eventually("w2 follows again", WAIT, || async {
+        let unconfirmed = client.store_access_change(AccessChange::Require(false)).await;
+        if unconfirmed.as_ref().is_ok_and(Vec::is_empty) { Ok(()) } else { Err(unconfirmed) }
+    })
+    .await;
+    revoke().await.expect("all nodes enforce it");
 }

@@ -151,7 +151,8 @@ async fn a_node_that_missed_the_first_users_asks_before_it_serves() {
     let rights = ["admin", "cluster"].map(|right| Right::parse(right).expect("a right"));
     let user = AccessChange::CreateUser { name: "ada".into(), password, rights: rights.into() };
     client.change_access(user).await.expect("users can be created");
-    client.change_access(AccessChange::Require(true)).await.expect("ada may administer");
+    let unconfirmed = client.store_access_change(AccessChange::Require(true)).await;
+    assert_eq!(unconfirmed.expect("ada may administer"), ["w1"]);
 
     // The worker could answer this request by itself.
     cluster.node("m1").signal("-STOP");
