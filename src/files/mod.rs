@@ -58,7 +58,6 @@ mod csv;
 mod document;
 mod document_reader;
 mod document_writer;
-mod encoding;
 mod error;
 mod export;
 mod extended_json;
@@ -76,6 +75,7 @@ mod room;
 mod sorted;
 mod source;
 mod spool;
+mod text;
 mod window;
 mod workbook;
 

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use encoding_rs::Encoding;
 
 use super::bson::{MAX_DOCUMENT_BYTES, is_document};
-use super::encoding::{TextEncoding, Utf8, by_mark_or_zeros};
 use super::format::FileCompression;
+use super::text::{TextEncoding, as_utf8};
 use super::workbook;
 use crate::env::lock::{Mutex, rank};
 
@@ -145,7 +145,7 @@ const REFUSED: [(&[u8], &str); 18] = [
     (b"\xff\xfe\0\0", "UTF-32 text; save it as UTF-8 and import that"),
 ];
 
-/// Opens `source`. Without `encoding` the encoding of text is found by its content.
+/// Opens `source`. Without `encoding`, text must be UTF-8 or have a byte order mark.
 ///
 /// # Errors
 ///
@@ -157,7 +157,7 @@ pub(crate) fn open(
 ) -> io::Result<OpenedSource> {
     let Decompressed { start, is_bson, reader } = decompress(source, remarks)?;
     let binary = |content, reader| Ok(OpenedSource { content, has_mark: false, reader });
-    if is_bson {
+    if is_bson && !encoding.is_some_and(TextEncoding::is_utf16) {
         return binary(SourceContent::Bson, reader);
     }
     if start.starts_with(b"\x6d\xe2\x99\x81") {
@@ -175,7 +175,7 @@ pub(crate) fn open(
     }
 
     let has_mark = Encoding::for_bom(&start).is_some();
-    let reader = Box::new(Utf8::new(reader, &start, encoding, remarks));
+    let reader = as_utf8(reader, &start, encoding, remarks)?;
     Ok(OpenedSource { content: SourceContent::Text, has_mark, reader })
 }
 
@@ -269,7 +269,9 @@ fn is_bson(start: &mut Vec<u8>, source: &mut dyn Read) -> io::Result<bool> {
 
     let has_mark = compression(start) != FileCompression::None
         || refused(start).is_some()
-        || by_mark_or_zeros(start).is_some();
+        || Encoding::for_bom(start).is_some()
+        // In UTF-16 such as `id\tname`, the tab looks like a type, and no name follows it.
+        || (start[2] != 0 && rest.get(1).is_some_and(u8::is_ascii_control));
     if !has_mark {
         return Ok(start.get(length - 1).is_none_or(|last| *last == 0));
     }
@@ -289,9 +291,7 @@ mod tests {
 
     use std::io::{Cursor, Read, Write};
 
-    use encoding_rs::WINDOWS_1252;
-
-    use super::{Remarks, SourceContent, open};
+    use super::{Remarks, SourceContent, TextEncoding, open};
 
     /// The text of a source that returns `step` bytes at a time.
     fn read(bytes: &[u8], step: usize) -> Result<(SourceContent, Vec<u8>, Vec<String>), String> {
@@ -317,36 +317,39 @@ mod tests {
     #[test]
     fn text_is_the_same_in_every_encoding() {
         let text = "id;name\r\n1;Zoë\r\n2;Jürgen Müller – 5 €\r\n";
-        let (latin, _, _) = WINDOWS_1252.encode(text);
         let marked = |text: &str| format!("\u{feff}{text}");
         for step in [1, 2, 3, 7, 100_000] {
-            for (bytes, is_latin) in [
-                (text.as_bytes().to_vec(), false),
-                (marked(text).into_bytes(), false),
-                (utf16(&marked(text), u16::to_le_bytes), false),
-                (utf16(&marked(text), u16::to_be_bytes), false),
-                (latin.to_vec(), true),
+            for bytes in [
+                text.as_bytes().to_vec(),
+                marked(text).into_bytes(),
+                utf16(&marked(text), u16::to_le_bytes),
+                utf16(&marked(text), u16::to_be_bytes),
             ] {
                 let (content, read, remarks) = read(&bytes, step).expect("readable");
                 assert_eq!(String::from_utf8(read).expect("UTF-8"), text, "step {step}");
-                assert_eq!((content, remarks.len()), (SourceContent::Text, usize::from(is_latin)));
+                assert_eq!((content, remarks.len()), (SourceContent::Text, 0));
             }
         }
-        // Without a mark the zeros show UTF-16.
         let read_all = |bytes: &[u8]| read(bytes, 100_000).expect("readable").1;
-        assert_eq!(read_all(&utf16(text, u16::to_le_bytes)), text.as_bytes());
-        assert_eq!(read_all(&utf16(text, u16::to_be_bytes)), text.as_bytes());
         // Half-width katakana begin with the first byte of a byte order mark.
         assert_eq!(read_all("ﾅﾏｴ".as_bytes()), "ﾅﾏｴ".as_bytes());
     }
 
     #[test]
-    fn utf16_without_a_mark_and_latin_letters_is_found_by_its_line_ends() {
-        for text in ["名前,値\n太郎,一\n", "売上\r\n上田一郎\r\n", "Фамилия\tИмя\nИванов\tПётр"]
+    fn utf16_without_a_mark_needs_its_name() {
+        for text in ["名前,値\n太郎,一\n", "Фамилия\tИмя\nИванов\tПётр", "id\tname\n1\tAda\n"]
         {
-            for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                let (_, read, remarks) = read(&utf16(text, order), 100_000).expect("readable");
-                assert_eq!((String::from_utf8_lossy(&read), remarks), (text.into(), vec![]));
+            for (name, bytes) in [
+                ("utf-16le", utf16(text, u16::to_le_bytes)),
+                ("utf-16be", utf16(text, u16::to_be_bytes)),
+            ] {
+                let error = read(&bytes, 100_000).expect_err(text);
+                assert!(error.starts_with("line 1 ") && error.contains("--encoding"), "{error}");
+
+                let source = Box::new(Cursor::new(bytes));
+                let opened = open(source, TextEncoding::named(name), &Remarks::default());
+                let read = std::io::read_to_string(opened.expect("readable").reader);
+                assert_eq!(read.expect("valid"), text);
             }
         }
         // Other text with zeros stays as it is, with a remark.

@@ -98,7 +98,6 @@ fn ordinary_files_are_read_as_they_are_meant() {
         ("told.csv", "sep=|\nn|name\n1|Zoë\n2|Bob\n".as_bytes()),
         ("mac.csv", "n,name\r1,Zoë\r2,Bob\r".as_bytes()),
         ("unicode.txt.csv", &utf16),
-        ("latin.csv", b"n,name\n1,Zo\xeb\n2,Bob\n"),
         ("title.csv", "People,\n\nn,name\n1,Zoë\n2,Bob\n".as_bytes()),
         (
             "lines.ndjson",
@@ -128,6 +127,35 @@ fn ordinary_files_are_read_as_they_are_meant() {
     assert_eq!(place.imported("FOLDER/x.data", "--format csv"), people);
     let hint = place.run("import FOLDER/x.data").err;
     assert!(hint.contains("--format csv"), "{hint}");
+}
+
+/// No encoding is guessed. The bytes are those of CPython's codecs.
+#[test]
+fn text_that_is_not_utf8_needs_its_encoding() {
+    let place = Place::new();
+    for (encoding, bytes, city) in [
+        ("cp1251", &b"\xcc\xee\xf1\xea\xe2\xe0"[..], "Москва"),
+        ("shift_jis", b"\x93\x8c\x8b\x9e", "東京"),
+        ("latin1", b"K\xf6ln", "Köln"),
+    ] {
+        for (name, before, after, line) in
+            [("a.csv", "n,city\n1,", "\n", 2), ("a.ndjson", "{\"n\": 1, \"city\": \"", "\"}\n", 1)]
+        {
+            let file = place.write(name, [before.as_bytes(), bytes, after.as_bytes()].concat());
+            let ran = place.run(&format!("import {file}\ncount"));
+            let reason = format!("line {line} is not valid UTF-8");
+            assert!(ran.code != 0 && ran.err.contains(&reason), "{name}: {}", ran.err);
+            assert!(ran.err.contains("--encoding"), "{name}: {}", ran.err);
+            assert_eq!(ran.objects().last().expect("a count")["count"], 0, "{name}");
+
+            let imported = place.imported(&file, &format!("--encoding {encoding}"));
+            assert_eq!(imported, [json!({"n": 1, "city": city})], "{name}");
+        }
+    }
+
+    // In a file that is stated to be UTF-8, only the damaged document fails.
+    let file = place.write("b.ndjson", b"{\"s\": \"\xff\"}\n{\"n\": 2}\n");
+    assert_eq!(place.imported(&file, "--encoding utf-8"), [json!({"n": 2})]);
 }
 
 /// A file that is not read is named with a way out, and nothing of it is stored.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::files::encoding::TextEncoding;
+use crate::files::text::TextEncoding;
 use crate::files::{ColumnType, CsvOptions, FileError, FileFormat, Header, Mark};
 
 /// How to read and store the documents of an import. Begin with the default, and set fields.
@@ -12,7 +12,8 @@ pub struct ImportOptions {
     /// The format. By default the name of the file decides, and then its content. Only the content
     /// of CSV is not recognized.
     pub format: Option<FileFormat>,
-    /// The name of the encoding, such as `windows-1250`. By default it is detected.
+    /// The name of the encoding, such as `windows-1250`. Without it, text must be UTF-8 or have a
+    /// byte order mark.
     pub encoding: Option<String>,
     /// How to read CSV. All but the delimiter and the quote also apply to a workbook, and the
     /// type text to Parquet.

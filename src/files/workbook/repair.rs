@@ -3,7 +3,7 @@
 //! | in the workbook | in the copy |
 //! |---|---|
 //! | the header of a part differs from the list of parts, as in its time | the list is right |
-//! | XML in UTF-16, or another encoding than UTF-8 | UTF-8 |
+//! | XML whose byte order mark or declaration names another encoding | UTF-8 |
 //! | a sheet without a part, which is what Excel leaves of an old macro module | left out |
 //!
 //! Invariants: an ordinary workbook is not copied. A part that is damaged stays damaged, because it
@@ -11,7 +11,7 @@
 
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 use quick_xml::events::{BytesStart, Event};
 use zip::read::ZipFile;
 use zip::result::ZipError;
@@ -110,7 +110,11 @@ fn repair_of(zip: &mut ZipArchive<impl Read + Seek>, index: usize) -> io::Result
     let name = part.name_raw().to_ascii_lowercase();
     let lists_sheets = name.ends_with(b"workbook.xml") && part.size() <= MAX_SHEET_LIST_BYTES;
     part.take(START_BYTES).read_to_end(&mut start).map_err(damaged)?;
-    let encoding = unusual_encoding(&start);
+    let is_xml = name.ends_with(b".xml") || name.ends_with(b".rels");
+    let encoding = stated_encoding(&start).filter(|_| is_xml);
+    if is_xml && matches!(start[..], [b'<', 0, ..] | [0, b'<', ..]) {
+        return Err(damaged("a part is not UTF-8, and has no byte order mark"));
+    }
 
     if lists_sheets {
         let mut xml = Vec::new();
@@ -122,12 +126,10 @@ fn repair_of(zip: &mut ZipArchive<impl Read + Seek>, index: usize) -> io::Result
     Ok(encoding.map_or(Repair::None, Repair::Recode))
 }
 
-/// The encoding of XML that begins like this, unless it is UTF-8 and says no other.
-fn unusual_encoding(start: &[u8]) -> Option<&'static Encoding> {
-    match start {
-        [0xff, 0xfe, ..] | [b'<', 0, ..] => return Some(UTF_16LE),
-        [0xfe, 0xff, ..] | [0, b'<', ..] => return Some(UTF_16BE),
-        _ => {}
+/// The encoding that XML states at its start, unless that is UTF-8.
+fn stated_encoding(start: &[u8]) -> Option<&'static Encoding> {
+    if let Some((marked, _)) = Encoding::for_bom(start).filter(|(it, _)| *it != UTF_8) {
+        return Some(marked);
     }
     let start = String::from_utf8_lossy(start);
     let (declaration, _) =
@@ -156,7 +158,11 @@ fn recode(
         }
 
         let mut text = String::with_capacity(3 * bytes.len() + 16);
-        let _always_fits = decoder.decode_to_string(&bytes, &mut text, bytes.is_empty());
+        let (_always_fits, _, is_malformed) =
+            decoder.decode_to_string(&bytes, &mut text, bytes.is_empty());
+        if is_malformed {
+            return Err(damaged(format!("a part is not valid {}", encoding.name())));
+        }
         let has_declaration = std::mem::take(&mut is_first) && text.starts_with("<?xml");
         let start = if has_declaration { text.find('>').map_or(0, |end| end + 1) } else { 0 };
         target.write_all(&text.as_bytes()[start..])?;

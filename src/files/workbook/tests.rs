@@ -322,13 +322,21 @@ fn what_excel_reads_is_not_called_damaged() {
         bytes
     };
 
+    let unmarked = rewritten(&plain, &|_, xml| utf16("", &xml, u16::to_le_bytes));
+    let read = read_with(&unmarked, None, CsvOptions::default());
+    assert!(read.is_err_and(|error| error.contains("no byte order mark")));
+    let half_pair =
+        |_: &str, xml: String| [utf16("\u{feff}", &xml, u16::to_le_bytes), vec![0, 0xd8]].concat();
+    let read = read_with(&rewritten(&plain, &half_pair), None, CsvOptions::default());
+    assert!(read.is_err_and(|error| error.contains("not valid UTF-16LE")));
+
     let changes: [Change<'_>; 7] = [
         &|_, xml| xml.into(),
         &|_, xml| with_modules(xml).into(),
         &|_, xml| utf16("\u{feff}", &xml, u16::to_le_bytes),
         &|_, xml| utf16("\u{feff}", &with_modules(xml), u16::to_be_bytes),
         &|name, xml| {
-            if name == "xl/0.xml" { utf16("", &xml, u16::to_le_bytes) } else { xml.into() }
+            if name == "xl/0.xml" { utf16("\u{feff}", &xml, u16::to_le_bytes) } else { xml.into() }
         },
         &|_, xml| declared("utf-16", &xml).into(),
         &|_, xml| encoding_rs::WINDOWS_1252.encode(&declared("ISO-8859-1", &xml)).0.into_owned(),
