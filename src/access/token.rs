@@ -1,7 +1,5 @@
 //! Makes tokens for programs: `psdb_` and 256 random bits.
 
-use std::fmt::Write as _;
-
 use psdb_core::protocol::{Hidden, TokenHash};
 use psdb_core::{Error, Outcome, Result};
 use ring::digest::{SHA256, digest};
@@ -28,10 +26,7 @@ impl NewToken {
             reason: "the system has no random numbers".into(),
             outcome: Outcome::NotApplied,
         })?;
-        let mut text = "psdb_".to_owned();
-        for byte in secret {
-            write!(text, "{byte:02x}").expect("a string accepts every write");
-        }
+        let text = format!("psdb_{}", hex::encode(secret));
         let hash = Hidden(hash_of_token(&text));
         Ok(NewToken { text: Hidden(text), hash })
     }

@@ -6,7 +6,6 @@
 //! ```
 //! So a login needs no entry in the log of the masters, and every node can check it alone.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -103,13 +102,9 @@ fn refused(reason: &str) -> Error {
 /// Makes the token of a login.
 pub(super) fn sign_login(rules: &AccessRules, user: &str, expires_at: Timestamp) -> Option<String> {
     let since = rules.users.get(user)?.since;
-    let mut token = format!("{LOGIN}{user}.{since}.{}", expires_at.0);
-    let tag = hmac::sign(&key(rules), token.as_bytes());
-    token.push('.');
-    for byte in tag.as_ref() {
-        write!(token, "{byte:02x}").expect("a string accepts every write");
-    }
-    Some(token)
+    let signed = format!("{LOGIN}{user}.{since}.{}", expires_at.0);
+    let tag = hmac::sign(&key(rules), signed.as_bytes());
+    Some(format!("{signed}.{}", hex::encode(tag)))
 }
 
 fn read_login(token: &str, rules: &AccessRules) -> Option<Bearer> {
@@ -117,9 +112,7 @@ fn read_login(token: &str, rules: &AccessRules) -> Option<Bearer> {
         return None;
     }
     let (signed, tag) = token.rsplit_once('.')?;
-    let digits = tag.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).ok());
-    let tag: Option<Vec<u8>> = digits.map(|pair| u8::from_str_radix(pair?, 16).ok()).collect();
-    hmac::verify(&key(rules), signed.as_bytes(), &tag?).ok()?;
+    hmac::verify(&key(rules), signed.as_bytes(), &hex::decode(tag).ok()?).ok()?;
 
     let mut parts = signed.strip_prefix(LOGIN)?.split('.');
     let user = parts.next()?.into();

@@ -132,15 +132,7 @@ fn dumped(stem: &Path) -> Dumped {
 
 /// The name of a collection from that of its file, where `%2F` stands for a byte.
 fn unescaped(name: &str) -> String {
-    let mut parts = name.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([byte].iter().chain(&part.as_bytes()[2..])),
-            None => bytes.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    String::from_utf8(bytes).unwrap_or_else(|_| name.to_owned())
+    percent_encoding::percent_decode_str(name).decode_utf8().unwrap_or(name.into()).into_owned()
 }
 
 fn decompressed(path: &Path) -> io::Result<Box<dyn Read + Send>> {

@@ -15,11 +15,12 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::SipHasher24;
 
 const TAG_BYTES: usize = 16;
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// The secret key that signs page tokens. It is the same on all nodes of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,12 +47,12 @@ impl PageKey {
     /// ```
     pub fn seal(&self, payload: &[u8]) -> String {
         let tag = self.tag(payload);
-        encode(&[payload, &tag].concat())
+        URL_SAFE_NO_PAD.encode([payload, &tag].concat())
     }
 
     /// The payload of a text that was sealed with this key; `None` for any other text.
     pub fn open(&self, text: &str) -> Option<Vec<u8>> {
-        let mut bytes = decode(text)?;
+        let mut bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let tag = bytes.split_off(bytes.len().checked_sub(TAG_BYTES)?);
         // Compare all bytes, so that the time does not show how many of them are right.
         let wrong = tag.iter().zip(self.tag(&bytes)).fold(0, |wrong, (a, b)| wrong | (a ^ b));
@@ -72,53 +73,23 @@ impl fmt::Debug for PageKey {
     }
 }
 
-/// Base64 with the alphabet of URLs, without padding (RFC 4648, section 5).
-fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte));
-        let bits = bits << (8 * (3 - chunk.len()));
-        for place in 0..=chunk.len() {
-            let sextet = (bits >> (18 - 6 * place)) & 63;
-            text.push(char::from(ALPHABET[sextet as usize]));
-        }
-    }
-    text
-}
-
-/// The bytes of a text that [`encode`] returned; `None` for any other text.
-fn decode(text: &str) -> Option<Vec<u8>> {
-    let value = |byte: u8| {
-        let position = ALPHABET.iter().position(|known| *known == byte)?;
-        u32::try_from(position).ok()
-    };
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3 + 2);
-    for chunk in text.as_bytes().chunks(4) {
-        let mut bits = 0;
-        for byte in chunk {
-            bits = bits << 6 | value(*byte)?;
-        }
-        bits <<= 6 * (4 - chunk.len());
-        let whole = chunk.len() * 6 / 8;
-        let [_, parts @ ..] = bits.to_be_bytes();
-        let (kept, rest) = parts.split_at(whole);
-        // `encode` never returns this length, and sets all unused bits to 0.
-        if chunk.len() == 1 || rest.iter().any(|byte| *byte != 0) {
-            return None;
-        }
-        bytes.extend_from_slice(kept);
-    }
-    Some(bytes)
-}
-
 #[cfg(test)]
 mod tests {
     //! Proves that a sealed text returns its payload, that every change of it is detected, and that
     //! the tags are those of the published SipHash.
 
+    use base64::Engine as _;
     use proptest::prelude::*;
 
-    use super::{PageKey, decode, encode};
+    use super::{PageKey, URL_SAFE_NO_PAD};
+
+    fn encode(bytes: &[u8]) -> String {
+        URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    fn decode(text: &str) -> Option<Vec<u8>> {
+        URL_SAFE_NO_PAD.decode(text).ok()
+    }
 
     #[test]
     fn base64_is_that_of_rfc_4648() {
