@@ -9,9 +9,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::header::{ACCEPT, AUTHORIZATION, HOST};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper_util::rt::TokioIo;
 use psdb::tls::{config_for_clients, read_authorities, server_name};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -21,7 +25,7 @@ use crate::settings::{KubernetesSettings, NodeSettings, ProcessRole};
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest answer that is read.
-const MAX_ANSWER_BYTES: u64 = 64 << 10;
+const MAX_ANSWER_BYTES: usize = 64 << 10;
 
 /// The stateful set of this worker.
 pub(super) struct StatefulSet {
@@ -51,11 +55,11 @@ impl StatefulSet {
             Ok(answer) => answer.map_err(|error| error.to_string()),
             Err(_elapsed) => Err("it did not answer in time".to_owned()),
         };
-        let size = answer.and_then(|answer| size_in(&String::from_utf8_lossy(&answer)));
+        let size = answer.and_then(|(status, body)| size_in(status, &body));
         size.map_err(|reason| format!("the API server at {}: {reason}", self.settings.api))
     }
 
-    async fn ask(&self) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
+    async fn ask(&self) -> Result<(StatusCode, Bytes), tower::BoxError> {
         let KubernetesSettings { api, account } = &self.settings;
         // Kubernetes replaces the token from time to time, so it is read for each request.
         let read = |name: &str| {
@@ -63,45 +67,40 @@ impl StatefulSet {
             let text = std::fs::read_to_string(&file).map(|text| text.trim().to_owned());
             text.map_err(|error| format!("could not read {}: {error}", file.display()))
         };
-        // With HTTP/1.0 the answer has no chunks, and ends with the connection.
-        let request = format!(
-            "GET /apis/apps/v1/namespaces/{}/statefulsets/{}/scale HTTP/1.0\r\nHost: {api}\r\n\
-             Accept: application/json\r\nAuthorization: Bearer {}\r\n\r\n",
-            read("namespace")?,
-            self.name,
-            read("token")?,
-        );
+        let namespace = read("namespace")?;
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{}/scale", self.name);
+        let request = Request::get(path)
+            .header(HOST, api.as_str())
+            .header(ACCEPT, "application/json")
+            .header(AUTHORIZATION, format!("Bearer {}", read("token")?))
+            .body(String::new())?;
+
         let mut config = config_for_clients(read_authorities(&account.join("ca.crt"))?, None)?;
         config.alpn_protocols.clear();
-
         let host = server_name(api)?;
         let tcp = TcpStream::connect(api.as_str()).await?;
-        let mut stream = TlsConnector::from(Arc::new(config)).connect(host, tcp).await?;
-        stream.write_all(request.as_bytes()).await?;
-        stream.flush().await?;
+        let tls = TlsConnector::from(Arc::new(config)).connect(host, tcp).await?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(tls)).await?;
+        // The connection ends when the sender and the answer are dropped.
+        tokio::spawn(connection);
 
-        // A server may close without the last message of TLS. A part of an answer is no JSON.
-        let mut answer = Vec::new();
-        match stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await {
-            Err(error) if answer.is_empty() => Err(error.into()),
-            _ => Ok(answer),
-        }
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        Ok((head.status, Limited::new(body, MAX_ANSWER_BYTES).collect().await?.to_bytes()))
     }
 }
 
 /// The size of the set in an answer of the API server.
-fn size_in(answer: &str) -> Result<u64, String> {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
-    let body: Value = serde_json::from_str(body).unwrap_or_default();
-    match head.split(' ').nth(1).and_then(|status| status.parse::<u16>().ok()) {
+fn size_in(status: StatusCode, body: &[u8]) -> Result<u64, String> {
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    match status.as_u16() {
         // Kubernetes leaves out a number that is 0.
-        Some(200) if body["kind"] == "Scale" => Ok(body["spec"]["replicas"].as_u64().unwrap_or(0)),
-        Some(404) => Ok(0),
-        Some(status @ (401 | 403)) => Err(format!(
+        200 if body["kind"] == "Scale" => Ok(body["spec"]["replicas"].as_u64().unwrap_or(0)),
+        404 => Ok(0),
+        status @ (401 | 403) => Err(format!(
             "it refuses with status {status}; the account needs 'get' on 'statefulsets/scale'"
         )),
-        Some(status) => Err(format!("its answer with status {status} has no scale")),
-        None => Err("its answer is not HTTP".to_owned()),
+        status => Err(format!("its answer with status {status} has no scale")),
     }
 }
 
@@ -114,19 +113,15 @@ mod tests {
     #[test]
     fn a_refusal_or_a_part_of_an_answer_is_no_size() {
         for (status, body, size) in [
-            (
-                "200 OK",
-                r#"{"kind":"Scale","spec":{"replicas":3},"status":{"replicas":5}}"#,
-                Some(3),
-            ),
-            ("200 OK", r#"{"kind":"Scale","spec":{},"status":{"replicas":5}}"#, Some(0)),
-            ("404 Not Found", r#"{"kind":"Status"}"#, Some(0)),
-            ("200 OK", r#"{"kind":"Scale","spec":{"replicas":1"#, None),
-            ("403 Forbidden", r#"{"kind":"Status"}"#, None),
-            ("", "", None),
+            (200, r#"{"kind":"Scale","spec":{"replicas":3},"status":{"replicas":5}}"#, Some(3)),
+            (200, r#"{"kind":"Scale","spec":{},"status":{"replicas":5}}"#, Some(0)),
+            (404, r#"{"kind":"Status"}"#, Some(0)),
+            (200, r#"{"kind":"Scale","spec":{"replicas":1"#, None),
+            (403, r#"{"kind":"Status"}"#, None),
+            (200, "", None),
         ] {
-            let answer = format!("HTTP/1.0 {status}\r\nAudit-Id: 1\r\n\r\n{body}");
-            assert_eq!(size_in(&answer).ok(), size, "{answer}");
+            let status = StatusCode::from_u16(status).expect("a status");
+            assert_eq!(size_in(status, body.as_bytes()).ok(), size, "{status} {body}");
         }
     }
 }

@@ -44,10 +44,12 @@ async fn api_server(certificates: &Certificates, size: Arc<AtomicU64>) -> String
         let mut head = String::new();
         while stream.read_line(&mut head).await? > 2 {}
         assert!(head.starts_with("GET /apis/apps/v1/namespaces/films/statefulsets/w/scale "));
-        assert!(head.contains("Authorization: Bearer secret\r\n"), "{head}");
+        assert!(head.contains("authorization: Bearer secret\r\n"), "{head}");
         let size = size.load(Ordering::Relaxed);
         let scale = format!(r#"{{"kind":"Scale","spec":{{"replicas":{size}}}}}"#);
-        stream.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{scale}").as_bytes()).await?;
+        let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+        let answer = format!("{head}{:x}\r\n{scale}\r\n0\r\n\r\n", scale.len());
+        stream.write_all(answer.as_bytes()).await?;
         stream.shutdown().await
     };
     tokio::spawn(async move {
