@@ -1,12 +1,14 @@
 //! Durations on the command line and in settings files: `500ms`, `60s`, `2m`, `1h`.
 //!
-//! **Not supported:** several units (`1h30m`) and fractions (`1.5s`). Write `90m` and `1500ms`.
+//! Several units (`1h30m`) and fractions (`1.5s`) are read too.
 
 use std::time::Duration;
 
 use psdb_core::client::FeedPlace;
 use psdb_core::{Error, Timestamp};
 
+/// The shortest duration that is accepted. Messages count in milliseconds.
+const MIN_DURATION: Duration = Duration::from_millis(1);
 /// The longest duration that is accepted: a year. A longer one is probably a typing error.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
@@ -32,23 +34,9 @@ pub const AGE_UNITS: [(&str, u64); 5] =
 /// assert!(psdb::duration::parse("soon").is_err());
 /// ```
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("'{text}' is no duration; write 500ms, 60s, 2m or 1h, more than 0");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let millis_per_unit = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(wrong()),
-    };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let millis = number.checked_mul(millis_per_unit).ok_or_else(wrong)?;
-    let duration = Duration::from_millis(millis);
-    if duration.is_zero() || duration > MAX_DURATION {
-        return Err(wrong());
-    }
-    Ok(duration)
+    let duration = with_unit(text).filter(|it| (MIN_DURATION..=MAX_DURATION).contains(it));
+    duration
+        .ok_or_else(|| format!("'{text}' is no duration; write 500ms, 60s, 2m or 1h, more than 0"))
 }
 
 /// Reads a time: ISO 8601, milliseconds since 1970, or an age such as `10m` or `10m ago`.
@@ -113,11 +101,13 @@ pub fn parse_place(text: &str, now: Timestamp) -> Result<FeedPlace, Error> {
 
 /// Reads an age such as `10m` or `10m ago`.
 fn age_millis(text: &str) -> Option<u64> {
-    let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
-    AGE_UNITS.into_iter().find_map(|(unit, millis)| {
-        let number: u64 = age.strip_suffix(unit)?.trim_end().parse().ok()?;
-        Some(number.saturating_mul(millis))
-    })
+    let age = with_unit(text.strip_suffix("ago").unwrap_or(text).trim_end())?;
+    u64::try_from(age.as_millis()).ok()
+}
+
+/// Reads a length of time that has a unit. `10M` is refused, since it would be months.
+fn with_unit(text: &str) -> Option<Duration> {
+    humantime::parse_duration(text).ok().filter(|_| text != "0" && !text.contains('M'))
 }
 
 /// A time without the digits after its milliseconds, and those digits.
@@ -154,11 +144,18 @@ mod tests {
 
     #[test]
     fn a_number_and_a_unit() {
-        for (text, millis) in [("500ms", 500), ("60s", 60_000), ("2m", 120_000), ("1h", 3_600_000)]
-        {
+        for (text, millis) in [
+            ("500ms", 500),
+            ("60s", 60_000),
+            ("2m", 120_000),
+            ("1h", 3_600_000),
+            ("1h30m", 5_400_000),
+            ("1.5s", 1_500),
+            ("1d", 86_400_000),
+        ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for wrong in ["", "60", "s", "0s", "-1s", "+1s", "1.5s", "1 s", "1d", "99999999999999h"] {
+        for wrong in ["", "60", "s", "0s", "-1s", "+1s", "1ns", "5M", "1h30", "99999999999999h"] {
             let message = parse(wrong).expect_err(wrong);
             assert!(message.contains("is no duration"), "{message}");
         }
@@ -181,7 +178,7 @@ mod tests {
         ] {
             assert_eq!(parse_place(text, now), Ok(place), "{text}");
         }
-        for wrong in ["", "friday", "1800000000250.5", "2027-01-15T08:00:00.2505é"] {
+        for wrong in ["", "0", "10M", "friday", "1800000000250.5", "2027-01-15T08:00:00.2505é"] {
             let message = parse_place(wrong, now).expect_err(wrong).to_string();
             assert!(message.contains(&format!("'{wrong}' is no time")), "{message}");
         }

@@ -100,43 +100,10 @@ fn entries(directory: &Path, pattern: &str) -> Result<Vec<PathBuf>, FileError> {
 }
 
 fn matches(pattern: &str, name: &str) -> bool {
-    if name.starts_with('.') && !pattern.starts_with('.') {
-        return false;
-    }
-    let (pattern, name): (Vec<char>, Vec<char>) =
-        (pattern.chars().collect(), name.chars().collect());
-    let (mut pattern, mut name) = (&pattern[..], &name[..]);
-    // Only the last star has to take more after a mismatch, so the time is not exponential.
-    let mut last_star = None;
-    while let [next, rest @ ..] = name {
-        if let ['*', after @ ..] = pattern {
-            (pattern, last_star) = (after, Some((after, name)));
-        } else if let Some(after) = after_one(pattern, *next) {
-            (pattern, name) = (after, rest);
-        } else if let Some((after, [_, later @ ..])) = last_star {
-            (pattern, name, last_star) = (after, later, Some((after, later)));
-        } else {
-            return false;
-        }
-    }
-    pattern.iter().all(|sign| *sign == '*')
-}
-
-/// The rest of a pattern whose beginning matches this character.
-fn after_one(pattern: &[char], wanted: char) -> Option<&[char]> {
-    let (first, rest) = pattern.split_first()?;
-    let is_negated = matches!(rest.first(), Some('!' | '^'));
-    let inside = &rest[usize::from(is_negated)..];
-    // A `]` at the beginning is one of the characters.
-    let end = inside.iter().skip(1).position(|sign| *sign == ']').filter(|_| *first == '[');
-    let Some(end) = end else { return (*first == '?' || *first == wanted).then_some(rest) };
-
-    let (mut listed, mut is_listed) = (&inside[..=end], false);
-    while let [low, '-', high, others @ ..] | [low @ high, others @ ..] = listed {
-        is_listed |= (*low..=*high).contains(&wanted);
-        listed = others;
-    }
-    (is_listed != is_negated).then_some(&inside[end + 2..])
+    // The library refuses `**` within a name, and does not know `[^abc]`. A shell accepts both.
+    let compiled = glob::Pattern::new(&pattern.replace("**", "*").replace("[^", "[!"));
+    let is_hidden = name.starts_with('.') && !pattern.starts_with('.');
+    !is_hidden && compiled.map_or(pattern == name, |compiled| compiled.matches(name))
 }
 
 #[cfg(test)]
@@ -154,6 +121,7 @@ mod tests {
             ("a*b*c", "abbcbc", "abcb"),
             ("?.csv", "é.csv", "ab.csv"),
             ("m[0-9x][!1-3]", "mx4", "m52"),
+            ("a**[^b]", "abc", "acb"),
             ("[]a-]", "-", "b"),
             ("a[", "a[", "a"),
             (&format!("{}b", "*a".repeat(30)), &format!("{}b", "a".repeat(60)), &"a".repeat(60)),

@@ -328,7 +328,7 @@ pub(crate) fn format(name: &str) -> Result<Format, Failure> {
 
 /// Parses a duration such as `500ms`, `5s`, `2m` or `1h`. A number without a unit means seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, Failure> {
-    let has_no_unit = text.ends_with(|c: char| c.is_ascii_digit());
+    let has_no_unit = text.parse::<u64>().is_ok();
     let parsed =
         if has_no_unit { duration::parse(&format!("{text}s")) } else { duration::parse(text) };
     parsed.map_err(Failure::usage)
@@ -492,7 +492,7 @@ mod tests {
         for (text, millis) in [("500ms", 500), ("5s", 5_000), ("5", 5_000), ("2m", 120_000)] {
             assert_eq!(duration(text).expect(text), Duration::from_millis(millis));
         }
-        for text in ["", "0", "s", "-1s", "1.5s", "5 s", "99999999999999999999s", "9999999h"] {
+        for text in ["", "0", "s", "-1s", "1h30", "5M", "99999999999999999999s", "9999999h"] {
             assert!(duration(text).is_err(), "{text}");
         }
     }
