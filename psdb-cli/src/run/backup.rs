@@ -18,7 +18,7 @@ use super::{Done, Runner};
 use crate::backup_place::{BackupPlace, absolute};
 use crate::command::{Backup, Prune, Verify};
 use crate::failure::Failure;
-use crate::output::simple::{counted, plural};
+use crate::output::simple::{bytes, counted, plural};
 use crate::output::{Json, Output};
 use crate::settings::keys::KeySource;
 use crate::termination::GracefulStop;
@@ -89,8 +89,8 @@ impl Runner {
             done.number,
             plural(done.databases, "databases"),
             plural(done.documents, "documents"),
-            size(done.bytes),
-            size(done.written_bytes),
+            bytes(done.bytes),
+            bytes(done.written_bytes),
             time(done.took)
         );
         let fields = vec![
@@ -172,7 +172,7 @@ impl Runner {
             done.number,
             plural(done.databases.len() as u64, "databases"),
             plural(done.documents, "documents"),
-            size(done.bytes),
+            bytes(done.bytes),
             time(done.took)
         );
         let fields = vec![
@@ -226,7 +226,7 @@ pub(crate) async fn prune(output: &mut Output, wanted: &Prune, key: &KeySource) 
         "Removed {} from {}, and freed {}; {} left",
         plural(done.removed.len() as u64, "backups"),
         wanted.directory,
-        size(done.freed_bytes),
+        bytes(done.freed_bytes),
         plural(done.kept.len() as u64, "backups")
     );
     let list = |numbers: &[u64]| Json::List(numbers.iter().copied().map(Json::from).collect());
@@ -279,7 +279,7 @@ fn answer(output: &mut Output, verified: &VerifiedBackup) -> Done {
         verified.began_at,
         plural(verified.databases.len() as u64, "databases"),
         plural(documents, "documents"),
-        size(verified.bytes),
+        bytes(verified.bytes),
         time(verified.restored_in),
         if verified.is_partial { PARTIAL } else { "" }
     );
@@ -395,13 +395,5 @@ fn time(duration: Duration) -> String {
         format!("{} ms", duration.as_millis())
     } else {
         format!("{:.1} s", duration.as_secs_f64())
-    }
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        0..1_024 => counted(bytes, "bytes"),
-        1_024..1_048_576 => format!("{} KiB", bytes >> 10),
-        _ => format!("{} MiB", bytes >> 20),
     }
 }

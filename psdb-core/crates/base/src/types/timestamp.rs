@@ -2,8 +2,7 @@
 //!
 //! A [`Timestamp`] is milliseconds since 1970-01-01T00:00:00Z without leap seconds. It is read and
 //! printed in one RFC 3339 form, which documents have: UTC, milliseconds, `Z`
-//! (`2026-11-22T08:15:30.250Z`). Dates are computed with the days-from-civil algorithm of the
-//! proleptic Gregorian calendar.
+//! (`2026-11-22T08:15:30.250Z`).
 //!
 //! **Not supported:** other time zones and precisions.
 //!
@@ -11,7 +10,7 @@
 
 use std::fmt;
 
-use super::date_time::DateTime;
+use super::date_time::{DateTime, calendar};
 
 /// Milliseconds since 1970-01-01T00:00:00Z. In a document it is this number. It can also be read
 /// from a text such as `2026-11-22T08:15:30.250Z`, which the times of PSDB's own fields are.
@@ -64,12 +63,12 @@ impl Timestamp {
         let hour = part(11, 13);
         let minute = part(14, 16);
         let second = part(17, 19);
-        let date = (part(0, 4), part(5, 7), part(8, 10));
-        let days = days_from_civil(date.0, date.1, date.2)?;
+        let date = [part(0, 4), part(5, 7), part(8, 10)].map(u64::cast_signed);
+        let days = u64::try_from(calendar::number(date) - FIRST_DAY).ok()?;
 
-        // A date that does not exist, such as the 30th of February, becomes another one on the way
-        // back.
-        let is_date = (1..=12).contains(&date.1) && date.2 <= 28 || civil_from_days(days) == date;
+        let [year, month, day] = date;
+        let is_date =
+            (1..=12).contains(&month) && (1..=calendar::days_in(year, month)).contains(&day);
         let is_valid = hour < 24 && minute < 60 && second < 60 && is_date;
         let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second;
         is_valid.then(|| Timestamp(seconds * 1_000 + part(20, 23)))
@@ -110,13 +109,15 @@ impl Timestamp {
     fn parts(self) -> [u64; 7] {
         let days = self.0 / 86_400_000;
         let millis = self.0 % 86_400_000;
-        let (year, month, day) = civil_from_days(days);
+        let [year, month, day] = calendar::day(FIRST_DAY + days as i64).map(i64::cast_unsigned);
         let hour = millis / 3_600_000;
         let minute = millis / 60_000 % 60;
         [year, month, day, hour, minute, millis / 1_000 % 60, millis % 1_000]
     }
 }
 
+/// The number of 1970-01-01 in the calendar.
+const FIRST_DAY: i64 = 719_468;
 const LENGTH: usize = 24;
 /// The printed form, with zeros for digits.
 const FORM: &[u8; LENGTH] = b"0000-00-00T00:00:00.000Z";
@@ -129,37 +130,6 @@ impl fmt::Display for Timestamp {
         let [year, month, day, hour, minute, second, milli] = self.parts();
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
     }
-}
-
-/// Converts days since 1970-01-01 into year, month and day. It counts years from March, so that a
-/// leap day is the last day of its year.
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    const DAYS_PER_ERA: u64 = 146_097;
-    const DAYS_FROM_YEAR_0_TO_1970: u64 = 719_468;
-    let shifted = days + DAYS_FROM_YEAR_0_TO_1970;
-    let era = shifted / DAYS_PER_ERA;
-    let day_of_era = shifted % DAYS_PER_ERA;
-
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    (year, month, day)
-}
-
-/// The inverse of [`civil_from_days`]; `None` before 1970.
-fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
-    let year_from_march = if month <= 2 { year.checked_sub(1)? } else { year };
-    let month_from_march = if month > 2 { month - 3 } else { month + 9 };
-    let era = year_from_march / 400;
-    let year_of_era = year_from_march % 400;
-    let day_of_year = (153 * month_from_march + 2) / 5 + day.checked_sub(1)?;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    (era * 146_097 + day_of_era).checked_sub(719_468)
 }
 
 #[cfg(test)]
