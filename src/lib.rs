@@ -66,8 +66,6 @@ pub mod transport;
 pub mod wire;
 
 pub use backup_disk::backup_disk;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use client::connect_with;
 #[doc(inline)]
 pub use client::{ConnectOptions, Connector, connect};
 #[doc(no_inline)]

@@ -158,6 +158,6 @@ impl Servers {
 async fn connect(hosts: &[String]) -> Client {
     let seeds: Vec<_> = hosts.iter().map(|host| format!("{host}:{CLIENT_PORT}")).collect();
     let options = ConnectOptions { connect_timeout: TIMEOUT, ..ConnectOptions::default() };
-    let client = psdb::connect_with(&format!("psdb://{}", seeds.join(",")), options).await;
-    client.expect("a node answers")
+    let url = format!("psdb://{}", seeds.join(","));
+    psdb::Connector::new(&url).options(options).connect().await.expect("a node answers")
 }

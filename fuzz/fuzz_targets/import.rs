@@ -4,13 +4,13 @@
 use std::io::Cursor;
 
 use libfuzzer_sys::fuzz_target;
-use psdb::files::{Form, Import, ImportOptions};
+use psdb::files::{FileFormat, Import, ImportOptions};
 
 fuzz_target!(|input: &[u8]| {
     // Another thread reads the input, so the time is real.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("a runtime");
-    for format in [None, Some(Form::Csv)] {
+    for format in [None, Some(FileFormat::Csv)] {
         let mut options = ImportOptions::default();
         options.format = format;
         // With debug assertions, a dry run checks that each document is valid.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use psdb::cluster::PruneBackups;
 use psdb::files::{
-    ColumnType, Export, ExportOptions, FailedDocument, FileError, Form, Header, Import,
+    ColumnType, Export, ExportOptions, FailedDocument, FileError, FileFormat, Header, Import,
     ImportEvent, ImportOptions, ImportRoom, ImportSummary, Mark, OnConflict,
 };
 use psdb::{Cluster, Error, Result, backup_disk};
@@ -311,8 +311,8 @@ impl Options {
     }
 }
 
-fn form(name: &str) -> Result<Form> {
-    Form::named(name).ok_or_else(|| refused(format!("there is no format '{name}'")))
+fn form(name: &str) -> Result<FileFormat> {
+    FileFormat::named(name).ok_or_else(|| refused(format!("there is no format '{name}'")))
 }
 
 fn mark(option: &str, text: Option<String>) -> Result<Mark> {

@@ -56,17 +56,5 @@ impl Default for ConnectOptions {
 /// when none of its nodes answers within 10 s; it says for each node what failed, such as a
 /// difference of versions.
 pub async fn connect(url: &str) -> Result<Client> {
-    connect_with(url, ConnectOptions::default()).await
-}
-
-/// Connects as [`connect`] does, with other timeouts.
-///
-/// Prefer [`Connector`], which also has the settings for TLS and users.
-///
-/// # Errors
-///
-/// As [`connect`].
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub async fn connect_with(url: &str, options: ConnectOptions) -> Result<Client> {
-    Connector::new(url).options(options).connect().await
+    Connector::new(url).connect().await
 }

@@ -85,8 +85,6 @@ pub use document_writer::{DocumentWriter, ExportOptions, ExportSummary};
 pub use error::FileError;
 pub use export::{Export, ExportProgress};
 pub use format::FileFormat;
-/// The earlier name of [`FileFormat`].
-pub use format::FileFormat as Form;
 pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict, PipelineFile,

@@ -8,8 +8,6 @@
 //!
 //! **See also:** [`Operation`], from which the permission, the limit and the audit line follow.
 
-use std::fmt::Debug;
-
 use psdb_core::protocol::{Need, Operation};
 
 use super::audit_value::AuditValue;
@@ -35,11 +33,6 @@ pub trait Targeted {
 
     /// The fields that the audit log has besides the subject, by name. None of them is a secret.
     fn audited(&self) -> Vec<(&'static str, &dyn AuditValue)> {
-        Vec::new()
-    }
-
-    /// The fields of [`Targeted::audited`], for programs that were written for 0.1.2.
-    fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
         Vec::new()
     }
 }
@@ -95,10 +88,6 @@ macro_rules! methods {
 
             $(fn audited(&self) -> Vec<(&'static str, &dyn AuditValue)> {
                 vec![$((stringify!($detail), &self.$detail as &dyn AuditValue)),+]
-            }
-
-            fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
-                vec![$((stringify!($detail), &self.$detail as &dyn Debug)),+]
             })?
         })?)*)*
     };

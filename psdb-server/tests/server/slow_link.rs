@@ -70,7 +70,7 @@ async fn distant(cluster: &Processes) -> Client {
     let client = ClientOptions { timeout: REQUEST_TIMEOUT, ..ClientOptions::default() };
     let options = ConnectOptions { client, ..ConnectOptions::default() };
     let url = format!("psdb://{}", links.join(","));
-    psdb::client::connect_with(&url, options).await.expect("a node answers")
+    psdb::Connector::new(&url).options(options).connect().await.expect("a node answers")
 }
 
 /// A document of 16 MB and six of 4 MB at once are inserted through a slow link.

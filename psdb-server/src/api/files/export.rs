@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb::files::{Export, ExportOptions, FileError, Form};
+use psdb::files::{Export, ExportOptions, FileError, FileFormat};
 use psdb::operations::{Documents, QuerySpec};
 use psdb::proto::v1;
 use psdb::protocol::SkippedDocuments;
@@ -41,13 +41,13 @@ pub(super) async fn begin(
     }
     let mut options = ExportOptions::default();
     options.for_spreadsheets = for_spreadsheets;
-    options.format = Form::named(format.as_deref().unwrap_or("ndjson"));
+    options.format = FileFormat::named(format.as_deref().unwrap_or("ndjson"));
     let content_type = match options.format {
-        Some(Form::Ndjson) => "application/x-ndjson",
-        Some(Form::Json) => "application/json",
-        Some(Form::Csv) => "text/csv; charset=utf-8",
-        Some(Form::Tsv) => "text/tab-separated-values; charset=utf-8",
-        Some(Form::Parquet) => "application/vnd.apache.parquet",
+        Some(FileFormat::Ndjson) => "application/x-ndjson",
+        Some(FileFormat::Json) => "application/json",
+        Some(FileFormat::Csv) => "text/csv; charset=utf-8",
+        Some(FileFormat::Tsv) => "text/tab-separated-values; charset=utf-8",
+        Some(FileFormat::Parquet) => "application/vnd.apache.parquet",
         _ => {
             return Err(failed_in(
                 &refused("the format is ndjson, json, csv, tsv or parquet"),

@@ -12,7 +12,8 @@ use bytes::{Buf as _, Bytes};
 use psdb::Error;
 use psdb::env::Instant;
 use psdb::files::{
-    FieldTypes, FileError, Form, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
+    FieldTypes, FileError, FileFormat, Import, ImportError, ImportEvent, ImportOptions,
+    ImportSummary,
 };
 use psdb::operations::Operation;
 use psdb::proto::v1;
@@ -53,8 +54,11 @@ pub(super) async fn begin(
 
     let (database, is_dry) = (first.database.clone(), first.dry_run);
     let (node, stopping) = (api.node.as_ref().into(), api.stopping.clone());
-    let limit =
-        if matches!(options.format, Some(Form::Csv | Form::Tsv)) { TABLE_BYTES } else { u64::MAX };
+    let limit = if matches!(options.format, Some(FileFormat::Csv | FileFormat::Tsv)) {
+        TABLE_BYTES
+    } else {
+        u64::MAX
+    };
     let room = api.import_room.clone();
     let (parts, received) = mpsc::channel(4);
     let (sender, sent) = mpsc::channel(1);
