@@ -21,8 +21,8 @@ mod tests;
 
 pub use records::{Merger, Records, append_bytes};
 pub(crate) use records::{Record, append};
-pub(super) use runs::{Runs, Sorted};
-pub(super) use sorter::Sorter;
+pub use runs::{Runs, Sorted};
+pub use sorter::Sorter;
 pub(super) use spool::{Spool, SpoolReader};
 
 /// About how many bytes of records are passed on at once.

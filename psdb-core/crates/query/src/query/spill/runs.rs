@@ -16,7 +16,7 @@ use crate::types::Result;
 type Fill<'f> = dyn FnMut(&mut Vec<u8>, usize) -> Result<()> + 'f;
 
 /// Sorted runs that are not merged yet.
-pub(crate) struct Runs {
+pub struct Runs {
     unmerged: VecDeque<Run>,
     writer: BlockWriter,
 }
@@ -29,7 +29,7 @@ struct Run {
 
 /// Records in the order of their keys.
 #[derive(Default)]
-pub(crate) struct Sorted {
+pub struct Sorted {
     runs: Vec<Run>,
     merger: Merger,
     /// How many more records are returned. `u64::MAX` stands for all.
@@ -72,7 +72,7 @@ impl Runs {
     }
 
     /// The first `limit` records of all runs, and how many bytes were written to disk for them.
-    pub(crate) fn merge(mut self, limit: Option<u64>, meter: &Meter) -> Result<(Sorted, u64)> {
+    pub fn merge(mut self, limit: Option<u64>, meter: &Meter) -> Result<(Sorted, u64)> {
         let (limit, room) = (limit.unwrap_or(u64::MAX), 2 * self.writer.env.sort_memory_bytes());
         // The runs that are still to be merged in this pass. Each pass writes a file of its own, so
         // that the file before is deleted.
@@ -120,7 +120,7 @@ impl Sorted {
     }
 
     /// The next records: about a page, and at least one if there is one.
-    pub(crate) fn next_page(&mut self) -> Result<Records> {
+    pub fn next_page(&mut self) -> Result<Records> {
         let mut page = Vec::new();
         self.fill(&mut page, PAGE_BYTES)?;
         let mut page = Records::new(page);

@@ -12,7 +12,7 @@ use crate::types::Result;
 const MIN_CUT_RECORDS: u64 = 256;
 
 /// Records that are being collected.
-pub(crate) struct Sorter {
+pub struct Sorter {
     memory_bytes: usize,
     /// How many of the first records are needed.
     limit: u64,
@@ -34,7 +34,8 @@ struct Entry {
 }
 
 impl Sorter {
-    pub(crate) fn new(env: &Env, limit: Option<u64>) -> Sorter {
+    /// A sorter with the memory and the temporary files of `env`. It keeps `limit` records.
+    pub fn new(env: &Env, limit: Option<u64>) -> Sorter {
         Sorter {
             memory_bytes: env.sort_memory_bytes(),
             limit: limit.unwrap_or(u64::MAX),
@@ -53,7 +54,7 @@ impl Sorter {
     }
 
     /// Adds a record whose value consists of these parts.
-    pub(crate) fn push(&mut self, key: &[u8], value: &[&[u8]]) -> Result<()> {
+    pub fn push(&mut self, key: &[u8], value: &[&[u8]]) -> Result<()> {
         let head = super::key::head(key);
         self.entries
             .push(Entry { head: [(head >> 64) as u64, head as u64], at: self.buffer.len() });
@@ -84,7 +85,7 @@ impl Sorter {
     }
 
     /// Sorts the last records.
-    pub(crate) fn finish(mut self) -> Result<Runs> {
+    pub fn finish(mut self) -> Result<Runs> {
         // Results may wait for their reader, beside those of many other shards.
         let spills = self.buffer.len() > self.memory_bytes / 4;
         self.end_run(spills)?;
