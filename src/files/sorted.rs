@@ -1,154 +1,103 @@
 //! Sorts the documents of an import by their ids, so that the database writes each page once.
 //!
-//! Parts that fit into memory are sorted and written to temporary files, which are then merged.
-//! Documents with the same id, and those without one, stay in the order of the source. What cannot
-//! be read comes first.
+//! It uses the external sort of queries. Documents with the same id, and those without one, stay in
+//! the order of the source. What cannot be read comes first.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-use std::io::{self, BufRead, BufReader, BufWriter};
+use std::io;
 
-use crate::DocumentId;
-use crate::codec::{EncodedDocument, frames};
 use serde::{Deserialize, Serialize};
 
 use super::document_reader::{DocumentReader, FileRecord};
-use super::spool::Spool;
+use super::spool::{failed, unlimited_env};
+use crate::codec::{EncodedDocument, frames};
+use crate::query::Meter;
+use crate::query::spill::{Records, Sorted, Sorter};
+use crate::{DocumentId, Error};
 
 /// How many bytes of documents are sorted in memory.
-pub(super) const PART_BYTES: usize = 64 << 20;
-/// The buffer of each temporary file.
-const BUFFER_BYTES: usize = 128 << 10;
+pub(super) const PART_BYTES: u64 = 64 << 20;
 
-/// A document. The order of the fields is the order of the sort.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// A document, as the value of a record.
+#[derive(Serialize, Deserialize)]
 struct Item {
     collection: usize,
-    /// The first bytes of the id. They decide most comparisons, and are faster to reach.
-    head: u64,
     id: Option<DocumentId>,
-    /// Its position in the source. A line can have several documents.
-    position: u64,
     file: usize,
     line: u64,
     body: bytes::Bytes,
 }
 
-fn head_of(id: &DocumentId) -> u64 {
-    let bytes = id.as_str().as_bytes();
-    u64::from_be_bytes(std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0)))
-}
-
-/// Sorted documents.
-enum Part {
-    Memory(std::vec::IntoIter<Item>),
-    File(BufReader<Spool>),
-}
-
-impl Part {
-    fn in_file(items: &[Item]) -> io::Result<Part> {
-        let mut writer = BufWriter::with_capacity(BUFFER_BYTES, Spool::create()?);
-        for item in items {
-            frames::write(&mut writer, item)?;
-        }
-        let file = writer.into_inner()?;
-        Ok(Part::File(BufReader::with_capacity(BUFFER_BYTES, file)))
-    }
-
-    fn next(&mut self) -> io::Result<Option<Item>> {
-        let file = match self {
-            Part::Memory(items) => return Ok(items.next()),
-            Part::File(file) => file,
-        };
-        if file.fill_buf()?.is_empty() {
-            return Ok(None);
-        }
-        frames::read(file).map(Some).map_err(io::Error::other)
-    }
-}
-
 /// The documents of a source, in the order of their collections and ids.
 pub(crate) struct SortedDocuments {
-    /// `None` when all of it is read.
-    source: Option<DocumentReader>,
+    /// `None` when all of the source is read.
+    unsorted: Option<(DocumentReader, Sorter)>,
     /// Whether the command has ended, so that the rest need not be read.
     is_cancelled: Box<dyn Fn() -> bool>,
     read: u64,
-    unsorted: Vec<Item>,
-    unsorted_bytes: usize,
-    part_bytes: usize,
-    parts: Vec<Part>,
-    /// The next document of each part, with the position of that part.
-    heads: BinaryHeap<Reverse<(Item, usize)>>,
+    sorted: Sorted,
+    page: Records,
 }
 
 impl SortedDocuments {
     pub(super) fn new(
         source: DocumentReader,
-        part_bytes: usize,
+        part_bytes: u64,
         is_cancelled: impl Fn() -> bool + 'static,
     ) -> SortedDocuments {
         SortedDocuments {
-            source: Some(source),
+            unsorted: Some((source, Sorter::new(&unlimited_env(part_bytes), None))),
             is_cancelled: Box::new(is_cancelled),
             read: 0,
-            unsorted: Vec::new(),
-            unsorted_bytes: 0,
-            part_bytes,
-            parts: Vec::new(),
-            heads: BinaryHeap::new(),
+            sorted: Sorted::default(),
+            page: Records::default(),
         }
     }
 
     /// The next document; `None` at the end.
     pub(super) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
-        while let Some(source) = &mut self.source {
+        while let Some((source, sorter)) = &mut self.unsorted {
             if (self.is_cancelled)() {
                 return Ok(None);
             }
             match source.next_record()? {
                 Some(FileRecord { line, collection, file, document: Ok((id, body)) }) => {
-                    // A copy has no spare room, so its length is the memory that it takes.
-                    let body = bytes::Bytes::copy_from_slice(body.bytes());
+                    let item = Item { collection, id, file, line, body: body.bytes().clone() };
+                    let mut value = Vec::new();
+                    frames::write(&mut value, &item)?;
                     self.read += 1;
-                    self.unsorted_bytes += size_of::<Item>() + body.len();
-                    let head = id.as_ref().map_or(0, head_of);
-                    let position = self.read;
-                    self.unsorted.push(Item { collection, head, id, position, file, line, body });
+                    sorter.push(&item.key(self.read), &[&value]).map_err(not_sorted)?;
                 }
                 Some(refused) => return Ok(Some(refused)),
-                None => self.source = None,
-            }
-            if self.source.is_none() || self.unsorted_bytes >= self.part_bytes {
-                self.end_part()?;
+                None => break,
             }
         }
+        if let Some((_, sorter)) = self.unsorted.take() {
+            let merged = sorter.finish().and_then(|runs| runs.merge(None, &Meter::default()));
+            self.sorted = merged.map_err(not_sorted)?.0;
+        }
 
-        let Some(Reverse((item, part))) = self.heads.pop() else { return Ok(None) };
-        self.advance(part)?;
-        let Item { collection, id, file, line, body, .. } = item;
+        if self.page.is_empty() {
+            self.page = self.sorted.next_page().map_err(not_sorted)?;
+        }
+        let Some(mut record) = self.page.take() else { return Ok(None) };
+        let Item { collection, id, file, line, body } =
+            frames::read(&mut record.value).map_err(io::Error::other)?;
         let body = EncodedDocument::from_bytes(body).map_err(io::Error::other)?;
         Ok(Some(FileRecord { line, collection, file, document: Ok((id, body)) }))
     }
+}
 
-    /// Sorts the documents that are in memory. Only the last part stays there.
-    fn end_part(&mut self) -> io::Result<()> {
-        let mut items = std::mem::take(&mut self.unsorted);
-        self.unsorted_bytes = 0;
-        items.sort_unstable();
-        self.parts.push(match self.source {
-            None => Part::Memory(items.into_iter()),
-            Some(_) => Part::in_file(&items).map_err(|error| {
-                io::Error::other(format!("--sort cannot write to the folder in TMPDIR: {error}"))
-            })?,
-        });
-        self.advance(self.parts.len() - 1)
+impl Item {
+    /// Bytes that sort by the collection, the id, and the position in the source.
+    fn key(&self, position: u64) -> Vec<u8> {
+        let id = self.id.as_ref().map_or("", DocumentId::as_str);
+        let collection = (self.collection as u32).to_be_bytes();
+        [&collection[..], id.as_bytes(), &[0], &position.to_be_bytes()].concat()
     }
+}
 
-    fn advance(&mut self, part: usize) -> io::Result<()> {
-        self.heads.extend(self.parts[part].next()?.map(|item| Reverse((item, part))));
-        Ok(())
-    }
+fn not_sorted(error: Error) -> io::Error {
+    io::Error::other(format!("--sort cannot use the folder in TMPDIR: {}", failed(error)))
 }
 
 #[cfg(test)]
@@ -169,7 +118,7 @@ mod tests {
             [(4, None), (3, Some(3)), (5, Some(4)), (1, Some(9)), (1, Some(1)), (2, Some(2))];
         let expected = expected.map(|(line, n)| (line, n.map(|n| format!("{{\"n\": {n}}}"))));
 
-        for part_bytes in [1, 2 * size_of::<Item>(), PART_BYTES] {
+        for part_bytes in [1, 300, PART_BYTES] {
             let window = ReadWindow::new(Box::new(text.as_bytes()));
             let json =
                 JsonDocuments::new(window, false, None, Converter::default(), Remarks::default());

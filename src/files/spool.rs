@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use crate::Error;
 use crate::encryption::client_env;
-use crate::env::{SpillLimits, TemporaryFile};
+use crate::env::{Env, SpillLimits, TemporaryFile};
 
 pub(super) struct Spool {
     file: TemporaryFile,
@@ -41,9 +41,14 @@ impl Read for Spool {
 
 /// An encrypted temporary file that only the disk limits.
 pub(super) fn unlimited_file() -> io::Result<TemporaryFile> {
+    unlimited_env(SpillLimits::default().memory_bytes).temporary_file().map_err(failed)
+}
+
+/// An environment whose temporary files only the disk limits. A sort in it has this much memory.
+pub(super) fn unlimited_env(memory_bytes: u64) -> Env {
     let env = client_env();
-    env.set_spill_limits(SpillLimits { disk_bytes: u64::MAX, ..SpillLimits::default() });
-    env.temporary_file().map_err(failed)
+    env.set_spill_limits(SpillLimits { memory_bytes, disk_bytes: u64::MAX });
+    env
 }
 
 /// Leaves out the words about queries.
