@@ -11,6 +11,8 @@ use psdb_core::{Error, Timestamp};
 const MIN_DURATION: Duration = Duration::from_millis(1);
 /// The longest duration that is accepted: a year. A longer one is probably a typing error.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
+/// The longest text of a duration. humantime panics for some longer ones, at the end of `u64`.
+const MAX_DURATION_BYTES: usize = 20;
 
 /// No token of a feed is shorter. A shorter word is taken for a mistyped time.
 const MIN_TOKEN_BYTES: usize = 24;
@@ -107,7 +109,8 @@ fn age_millis(text: &str) -> Option<u64> {
 
 /// Reads a length of time that has a unit. `10M` is refused, since it would be months.
 fn with_unit(text: &str) -> Option<Duration> {
-    humantime::parse_duration(text).ok().filter(|_| text != "0" && !text.contains('M'))
+    let is_plain = text.len() <= MAX_DURATION_BYTES && text != "0" && !text.contains('M');
+    is_plain.then(|| humantime::parse_duration(text).ok())?
 }
 
 /// A time without the digits after its milliseconds, and those digits.
@@ -159,6 +162,7 @@ mod tests {
             let message = parse(wrong).expect_err(wrong);
             assert!(message.contains("is no duration"), "{message}");
         }
+        assert!(parse("18446744073709551615s1000ms").is_err());
         assert!(parse("8760h").is_ok() && parse("8761h").is_err());
     }
 
