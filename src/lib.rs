@@ -46,12 +46,7 @@
 pub mod access;
 mod backup_disk;
 pub mod client;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod duration;
 pub mod encryption;
-#[cfg(feature = "files")]
-pub mod files;
-pub mod operations;
 pub mod proto;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod relative_to;
@@ -70,6 +65,13 @@ pub use backup_disk::backup_disk;
 pub use client::{ConnectOptions, Connector, connect};
 #[doc(no_inline)]
 pub use psdb_core::*;
+#[cfg(feature = "files")]
+#[doc(inline)]
+pub use psdb_files::files;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use psdb_operations::duration;
+#[doc(inline)]
+pub use psdb_operations::operations;
 pub use shared::{OpenOptions, Shared, open, open_encrypted, open_with};
 
 /// The README's examples are tests too.

@@ -16,7 +16,6 @@
 //!
 //! [`crate::ClusterBuilder::key`] and [`crate::client::Backup::key`] take such a key too.
 
-mod algorithms;
 #[cfg(test)]
 mod tests;
 
@@ -27,9 +26,11 @@ use std::path::Path;
 use psdb_core::env::{Env, RealDisk};
 use psdb_core::storage::{DataKeys, StorageError};
 use psdb_core::{EncryptionKey, Error, Result};
+use psdb_operations::encryption::ALGORITHMS;
+#[doc(hidden)]
+pub use psdb_operations::encryption::client_env;
 
 use crate::access::decode_secret;
-use algorithms::Standard;
 
 const MIN_BYTES: usize = 8;
 const MAX_BYTES: usize = 64 << 10;
@@ -59,7 +60,7 @@ pub fn key_from_file(file: impl AsRef<Path>) -> Result<EncryptionKey> {
     let secret = read(file)?;
     // Reading a pipe again might never end.
     let path = std::path::absolute(file).ok().filter(|path| path.is_file());
-    Ok(EncryptionKey::new(&Standard, secret, move || read(path.as_ref()?).ok()))
+    Ok(EncryptionKey::new(ALGORITHMS, secret, move || read(path.as_ref()?).ok()))
 }
 
 /// Makes a [`key`] of an environment variable. `None` if it is not set.
@@ -115,15 +116,8 @@ pub async fn rotate_key(
     Env::real().blocking(rotate).await
 }
 
-/// The real environment of a client. Its temporary files are always encrypted, because their
-/// documents may be encrypted where they are stored.
-#[doc(hidden)]
-pub fn client_env() -> Env {
-    Env::real().with_algorithms(&Standard)
-}
-
 fn key_named(name: &str, secret: &[u8]) -> Result<EncryptionKey> {
-    Ok(EncryptionKey::new(&Standard, normalized(name, secret)?, || None))
+    Ok(EncryptionKey::new(ALGORITHMS, normalized(name, secret)?, || None))
 }
 
 fn read(file: &Path) -> Result<Vec<u8>> {

@@ -46,7 +46,7 @@ fn a_changed_record_or_context_is_refused() {
 
 #[test]
 fn a_temporary_file_is_read_at_any_place_and_only_through_its_handle() {
-    let (env, path) = (Env::memory().with_algorithms(&Standard), Path::new("/spill"));
+    let (env, path) = (Env::memory().with_algorithms(ALGORITHMS), Path::new("/spill"));
     let file = env.create_private_file(path).unwrap();
     let text = format!("{:?}", (0..30_000).collect::<Vec<_>>()).into_bytes();
     let ends = [0, 1, 16_383, 16_384, 16_385, 65_536, text.len()];

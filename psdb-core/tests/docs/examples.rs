@@ -19,7 +19,7 @@ fn every_rust_block_of_the_manual_is_compiled() {
         include_str!("constraints.rs"),
         include_str!("feed.rs"),
         &read("src/lib.rs"),
-        &read("src/files/mod.rs"),
+        &read("crates/files/src/files/mod.rs"),
     ];
     let sources = sources.map(without_layout);
     let mut checked = 0;

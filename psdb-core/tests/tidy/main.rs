@@ -29,7 +29,7 @@ static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
     packages
         .iter()
         .flat_map(|package| folders.map(|folder| format!("{package}{folder}")))
-        .chain(["psdb-core/crates".to_owned()])
+        .chain(["psdb-core/crates", "crates"].map(str::to_owned))
         .flat_map(|folder| load_folder(root, &folder))
         .collect()
 });

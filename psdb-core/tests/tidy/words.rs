@@ -33,7 +33,8 @@ pub(crate) fn unwraps(source: &Source) -> Vec<Breach> {
 
 /// Printing belongs to the programs; a library answers its caller.
 pub(crate) fn prints(source: &Source) -> Vec<Breach> {
-    let library = source.in_core().is_some() || source.path.starts_with("src/");
+    let library = source.in_core().is_some()
+        || ["src/", "crates/"].iter().any(|folder| source.path.starts_with(folder));
     let macros = ["println", "print", "eprintln", "eprint", "dbg"];
     let calls = source.tokens.macros.iter().map(|(path, _)| path);
     calls

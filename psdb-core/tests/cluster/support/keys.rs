@@ -1,7 +1,7 @@
 //! Keys for tests on one thread, with the cipher of the product. Their random numbers are the same
 //! in each run, and their derivation is quick. Two texts with one key and nonce fail the test.
 
-#[path = "../../../../src/encryption/algorithms.rs"]
+#[path = "../../../../crates/operations/src/encryption/algorithms.rs"]
 pub(crate) mod algorithms;
 
 use std::cell::{Cell, RefCell};

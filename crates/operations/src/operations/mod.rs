@@ -72,7 +72,7 @@ pub enum Reading {
 /// The documents of one database. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Documents {
-    client: Client,
+    pub(crate) client: Client,
     database: Database,
     reading: Reading,
     key: Option<IdempotencyKey>,
@@ -114,11 +114,6 @@ impl Documents {
     /// The database that has them.
     pub fn database(&self) -> &Database {
         &self.database
-    }
-
-    /// Returns false only if the nodes say that they are not encrypted.
-    pub(crate) async fn may_be_encrypted(&self) -> bool {
-        self.client.may_be_encrypted().await
     }
 
     fn stale(&self) -> Option<StaleReads> {

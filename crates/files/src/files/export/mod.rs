@@ -12,6 +12,7 @@ use super::document_writer::{
 };
 use super::spool::Spool;
 use super::{FileError, FileFormat};
+use crate::encryption::may_be_encrypted;
 use crate::operations::{Documents, QuerySpec, Rows};
 use crate::query::pipeline::PipelineSpec;
 
@@ -123,7 +124,7 @@ impl<'a> Export<'a> {
         let path = path.as_ref();
         let (format, note) = self.options.format_and_note(path)?;
         let (shape, rows) = self.start(format).await?;
-        let is_private = self.options.is_private || self.documents.may_be_encrypted().await;
+        let is_private = self.options.is_private || may_be_encrypted(&self.documents).await;
         self.write_all(rows, DocumentWriter::in_file(path, shape, note, is_private)?).await
     }
 
