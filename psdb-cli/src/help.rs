@@ -177,7 +177,7 @@ With -v the number of stored documents is reported.
   --decimal .|,                  the decimal mark of numbers
   --thousands C|space|none       the character between their groups of digits
   --null WORD,...                the values that are null, instead of NULL, NA, n/a and the like
-  --encoding NAME                the encoding, if it is not UTF-8, such as latin1
+  --encoding NAME                the encoding if not UTF-8, such as latin1
   --features                     import each feature of a GeoJSON file
   --path FIELD.FIELD             import each element of this array of a JSON file
   --keep-extended-json           do not convert values of MongoDB, such as {\"$date\": ...}
