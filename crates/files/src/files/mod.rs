@@ -58,7 +58,6 @@ mod csv;
 mod document;
 mod document_reader;
 mod document_writer;
-mod encoding;
 mod error;
 mod export;
 mod extended_json;
@@ -76,6 +75,7 @@ mod room;
 mod sorted;
 mod source;
 mod spool;
+mod text;
 mod window;
 mod workbook;
 
@@ -85,8 +85,6 @@ pub use document_writer::{DocumentWriter, ExportOptions, ExportSummary};
 pub use error::FileError;
 pub use export::{Export, ExportProgress};
 pub use format::FileFormat;
-/// The earlier name of [`FileFormat`].
-pub use format::FileFormat as Form;
 pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict, PipelineFile,
