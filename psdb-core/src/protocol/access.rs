@@ -591,16 +591,12 @@ impl ShardRequest {
 
     fn part_of(&self) -> Option<(Operation, Subject)> {
         let (operation, database) = match self {
-            ShardRequest::Write { database, operations, .. } => {
-                (operation_of_writes(operations), database)
-            }
             ShardRequest::Commit(CommitRequest {
                 database,
                 work: Work::Commits { commits, .. },
                 ..
             }) => (operation_of_commits(commits), database),
-            ShardRequest::Change { database, .. }
-            | ShardRequest::Commit(CommitRequest { database, .. }) => (Operation::Update, database),
+            ShardRequest::Commit(CommitRequest { database, .. }) => (Operation::Update, database),
             ShardRequest::Get { database, .. } | ShardRequest::GetFirst { database, .. } => {
                 (Operation::Get, database)
             }
@@ -677,8 +673,7 @@ impl ShardRequest {
             | ShardRequest::EnsureIndexes { .. }
             | ShardRequest::Reconfigure { .. }
             | ShardRequest::HandOver { .. }
-            | ShardRequest::Transit(_)
-            | ShardRequest::TakeOver => return None,
+            | ShardRequest::Transit(_) => return None,
         };
         Some((operation, Subject::Database(*database)))
     }
@@ -692,13 +687,10 @@ fn role_for(operation: Operation) -> Role {
     }
 }
 
-fn operation_of_commits(commits: &[Commit]) -> Operation {
-    operation_of_writes(commits.iter().flat_map(|commit| &commit.mutations))
-}
-
 /// Versions and times are not for writers, so a write with them is a restore.
-fn operation_of_writes<'w>(writes: impl IntoIterator<Item = &'w WriteOp>) -> Operation {
-    if writes.into_iter().any(WriteOp::is_restore) { Operation::Restore } else { Operation::Update }
+fn operation_of_commits(commits: &[Commit]) -> Operation {
+    let mut writes = commits.iter().flat_map(|commit| &commit.mutations);
+    if writes.any(WriteOp::is_restore) { Operation::Restore } else { Operation::Update }
 }
 
 #[cfg(test)]
@@ -715,8 +707,10 @@ mod tests {
             RequestId { client: ClientId(1), sequence: 1, settled_below: 1, observed: LogIndex(0) };
         let database = DatabaseId(7);
         let need = |last| {
-            let operations = vec![WriteOp::Delete { id: "a".into(), if_version: None }, last];
-            ShardRequest::Write { request, database, operations }.need()
+            let mutations = vec![WriteOp::Delete { id: "a".into(), if_version: None }, last];
+            let commits = vec![Commit { conditions: Vec::new(), mutations }];
+            let work = Work::Commits { commits, keeps_ids: false };
+            ShardRequest::Commit(CommitRequest { request, database, content: None, work }).need()
         };
         let insert = WriteOp::Insert { id: "b".into(), body: bytes::Bytes::new() };
         assert_eq!(need(insert), ShardNeed::Database(Role::Write, database));

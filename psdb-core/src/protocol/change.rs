@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Order;
-use crate::types::{DocumentId, LogIndex, Term};
+use crate::types::DocumentId;
 
 /// A change of one document.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -97,31 +97,4 @@ pub enum Returned {
     Old,
     /// The document as it is after the change.
     New,
-}
-
-/// The outcome of a change.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum ChangeOutcome {
-    /// The document was changed.
-    Changed(ChangedDocument),
-    /// There is no such document.
-    NoMatch,
-    /// Other writes changed the document at the same time, and this change was not applied. Send it
-    /// again under a new request id.
-    Conflict,
-}
-
-/// A document that was changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChangedDocument {
-    /// Its id.
-    pub id: DocumentId,
-    /// Its new version. For a deletion, the version that was deleted.
-    pub version: u64,
-    /// The term of the log entry.
-    pub term: Term,
-    /// The index of the log entry.
-    pub index: LogIndex,
-    /// The requested document; `None` if there was none before the change.
-    pub document: Option<Bytes>,
 }

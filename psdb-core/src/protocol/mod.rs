@@ -46,7 +46,7 @@ pub use access::{
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use activity::{SlowQuery, WorkerActivity};
 pub use backup::{DatabaseTotals, DocumentBlock};
-pub use change::{ChangeOutcome, ChangedDocument, DocumentChange, Edit, Fields, Returned, Target};
+pub use change::{DocumentChange, Edit, Fields, Returned, Target};
 pub(crate) use commit::KEPT_DOCUMENT_BYTES;
 pub use commit::{
     Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,

@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
-    ChangeOutcome, Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse,
-    DocumentChange, FeedPage, FeedRequest, FeedState, IndexDefinition, LookedUp, Lookups,
-    ReplicaLookedUp, RequestOwner, TransactionRequest, TransactionResponse, Work,
+    Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse, FeedPage, FeedRequest,
+    FeedState, IndexDefinition, LookedUp, Lookups, ReplicaLookedUp, RequestOwner,
+    TransactionRequest, TransactionResponse, Work,
 };
 use crate::query::pipeline::{Report, ShardPart, Unseen};
 use crate::query::search::{ScoredWords, TextCounts};
@@ -60,15 +60,6 @@ pub enum ShardRequest {
     CloseDatabase {
         /// Its id.
         database: DatabaseId,
-    },
-    /// Writes documents of one database, in order. Each operation succeeds or fails by itself.
-    Write {
-        /// Makes a repeated request apply once.
-        request: RequestId,
-        /// The database.
-        database: DatabaseId,
-        /// The operations.
-        operations: Vec<WriteOp>,
     },
     /// Reads documents by id; linearizable.
     Get {
@@ -188,8 +179,6 @@ pub enum ShardRequest {
         /// Its number in Raft.
         to: NodeId,
     },
-    /// Only leaders before release 0.1.2 send this. It is refused.
-    TakeOver,
     /// Returns an index up to which everything had been applied `age` ago. The leader answers it.
     IndexBefore {
         /// How long ago.
@@ -216,15 +205,6 @@ pub enum ShardRequest {
         /// documents.
         known: Vec<(DatabaseId, u64)>,
     },
-    /// Changes one document. The leader computes the change.
-    Change {
-        /// Makes a repeated request apply once.
-        request: RequestId,
-        /// The database.
-        database: DatabaseId,
-        /// The change.
-        change: DocumentChange,
-    },
     /// As [`ShardRequest::Get`], but the answer ends after the document with which it reaches
     /// 1 MiB.
     GetFirst {
@@ -243,8 +223,7 @@ pub enum ShardRequest {
     },
     /// Returns the level of the group.
     Level,
-    /// Writes documents. From level 4 on it takes the place of [`ShardRequest::Write`],
-    /// [`ShardRequest::Select`] and [`ShardRequest::Change`].
+    /// Writes documents.
     Commit(CommitRequest),
     /// The option `bindings` of an envelope, as release 0.1.2 sends it.
     Bound {
@@ -365,9 +344,6 @@ impl ShardRequest {
     /// About how many bytes the documents in this request take.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
-            ShardRequest::Write { operations, .. } => {
-                operations.iter().map(WriteOp::size_bytes).sum()
-            }
             ShardRequest::Commit(CommitRequest { work: Work::Commits { commits, .. }, .. }) => {
                 commits.iter().map(Commit::size_bytes).sum()
             }
@@ -384,9 +360,7 @@ impl ShardRequest {
     /// Replaces the request id, if this is a write.
     pub(crate) fn set_request_id(&mut self, id: RequestId) {
         match self {
-            ShardRequest::Write { request, .. }
-            | ShardRequest::Change { request, .. }
-            | ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
+            ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
             ShardRequest::Transaction(request) => {
                 if let TransactionRequest::Prepare { request, .. } = &mut **request {
                     *request = id;
@@ -399,9 +373,7 @@ impl ShardRequest {
     /// The database whose documents this request writes.
     pub(crate) fn written_database(&self) -> Option<DatabaseId> {
         match self {
-            ShardRequest::Write { database, .. }
-            | ShardRequest::Change { database, .. }
-            | ShardRequest::Commit(CommitRequest { database, .. }) => Some(*database),
+            ShardRequest::Commit(CommitRequest { database, .. }) => Some(*database),
             _ => None,
         }
     }
@@ -733,8 +705,6 @@ pub enum ShardResponse {
         /// How many documents were removed.
         removed: u64,
     },
-    /// The results of a [`ShardRequest::Write`].
-    Written(WriteReceipt),
     /// The requested documents; `None` for an id without a document.
     Documents(Vec<Option<Bytes>>),
     /// A part of a query's results.
@@ -796,8 +766,6 @@ pub enum ShardResponse {
         /// The cursor for the next blocks; `None` if these are the last.
         cursor: Option<u64>,
     },
-    /// The outcome of a [`ShardRequest::Change`].
-    Changed(ChangeOutcome),
     /// The level of the group.
     Level(u32),
     /// The answer to a [`ShardRequest::Commit`].
@@ -853,8 +821,6 @@ impl ShardResponse {
     pub(crate) fn written_at(&self) -> Option<LogIndex> {
         match self {
             ShardResponse::Committed(committed) => Some(committed.index),
-            ShardResponse::Written(receipt) => Some(receipt.index),
-            ShardResponse::Changed(ChangeOutcome::Changed(changed)) => Some(changed.index),
             ShardResponse::Transaction(TransactionResponse::Voted { index, .. }) => Some(*index),
             _ => None,
         }

@@ -9,8 +9,6 @@
 //!
 //! If a shard has one replica, a write that is alone on its worker lends its thread to the tasks of
 //! the group (`env::lending`). It then passes through the log without a change of threads.
-//!
-//! **See also:** `old_clients` for the writes of clients before release 0.1.2.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,7 +22,7 @@ use crate::codec::EncodedDocument;
 use crate::env::{lending, task};
 use crate::protocol::{
     Commit, CommitRequest, Commits, Committed, Expected, Memo, Note, RequestOwner, ShardResponse,
-    Work, WriteOp, WriteReceipt,
+    Work, WriteOp,
 };
 use crate::query::BoundPrograms;
 use crate::raft::{Applied, Group, ProposeError, Recall, ScopedId};
@@ -182,7 +180,7 @@ impl Core {
             }
             Work::Change { change, conditions, bindings } => {
                 let programs = BoundPrograms::new(&self.programs, *bindings);
-                let request = ChangeRequest { write, change, programs, conditions, is_old: false };
+                let request = ChangeRequest { write, change, programs, conditions };
                 Box::pin(self.change(replica, request, timeout)).await
             }
             Work::Many(step) => Box::pin(self.change_many(replica, write, *step, timeout)).await,
@@ -270,15 +268,18 @@ fn later_step(replica: &Group<Shard>, request: &ScopedId) -> Result<Option<Shard
     })
 }
 
-/// The answer for a response of the shard. It has the old form if an earlier attempt was a write of
-/// an earlier release.
+/// The answer for a response of the shard.
 pub(super) fn answered(applied: Applied<Response>) -> Answer<ShardResponse> {
     let Applied { term, index, response } = applied;
     match response {
         Response::Committed(committed) => Ok(ShardResponse::Committed(committed)),
-        Response::Written(results) => {
-            Ok(ShardResponse::Written(WriteReceipt { term, index, results }))
-        }
+        // The stored answer to a `Command::Write`. Its memo has no content, so no client takes it
+        // for the answer to its call.
+        Response::Written(_) => Ok(ShardResponse::Committed(Box::new(Committed {
+            term,
+            index,
+            ..Committed::default()
+        }))),
         Response::Refused(error) => Err(error.into()),
         Response::PutOff(lock) => Err(ProposeError::PutOff(lock)),
         Response::Changed { .. } | Response::Ordered(_) => {

@@ -431,14 +431,10 @@ fn read_by(envelope: &ShardEnvelope) -> Option<Documents> {
 
 fn written_by(request: &ShardRequest) -> Option<Documents> {
     let ids = match request {
-        ShardRequest::Write { operations, .. } => {
-            Some(operations.iter().filter_map(WriteOp::id).cloned().collect())
-        }
         ShardRequest::Commit(CommitRequest { work: Work::Commits { commits, .. }, .. }) => {
             Some(commits.iter().flat_map(Commit::ids).cloned().collect())
         }
-        ShardRequest::Change { change, .. }
-        | ShardRequest::Commit(CommitRequest { work: Work::Change { change, .. }, .. }) => {
+        ShardRequest::Commit(CommitRequest { work: Work::Change { change, .. }, .. }) => {
             if let Target::Id(id) = &change.target {
                 Some(vec![id.clone()])
             } else {

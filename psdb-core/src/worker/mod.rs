@@ -43,7 +43,6 @@ mod intent_wait;
 mod long_poll;
 mod lookups;
 mod many;
-mod old_clients;
 mod queries;
 mod query_bounds;
 mod recovery_fence;

@@ -11,12 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
-use super::changes::ChangeRequest;
-use super::commits::Received;
 use super::expiry::Caller;
 use super::fast_path::run_fast;
 use super::intent_wait::still_locked;
-use super::transit::check_old_client;
 use super::wait_queues::QueuePlace;
 use crate::codec::{EncodedDocument, frame};
 use crate::env::Instant;
@@ -24,8 +21,7 @@ use crate::protocol::{
     Envelope, Framed as _, IndexDefinition, MasterResponse, ReadFrom, Reads, Reply, ShardEnvelope,
     ShardRequest, ShardResponse, TransactionLock,
 };
-use crate::query::{Bindings, BoundPrograms};
-use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
+use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::{Found, Message};
 use crate::types::{Case, DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
@@ -65,12 +61,7 @@ impl Core {
         self.local_writes.note_message();
         let request = || {
             let decoded = ShardEnvelope::from_frame(&message.body);
-            let request =
-                decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })?;
-            if frame::version_of(&message.body) != Some(frame::ENVELOPE_VERSION) {
-                check_old_client((shard, &replica), &request)?;
-            }
-            Ok(request)
+            decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
         };
         frame::encode(&self.reply((shard, &replica), &request, message.timeout).await)
     }
@@ -156,10 +147,6 @@ impl Core {
         }
 
         let (request, owner) = (&envelope.request, envelope.options.owner.unwrap_or_default());
-        let received = |id, database| {
-            let request = ScopedId::new(id, owner, Some(database));
-            Received { shard, database, request, content: None }
-        };
         if !replica.supports(Feature::Base) && needs_base(request) {
             Box::pin(replica.require(Feature::Base, timeout)).await?;
         }
@@ -197,17 +184,6 @@ impl Core {
             }
             ShardRequest::Commit(request) => {
                 self.commit((shard, replica), owner, request, timeout).await
-            }
-            ShardRequest::Write { request, database, operations } => {
-                let write = received(request, database);
-                Box::pin(self.write_operations(replica, write, operations, timeout)).await
-            }
-            ShardRequest::Change { request, database, change } => {
-                let write = received(request, database);
-                let programs = BoundPrograms::new(&self.programs, Bindings::default());
-                let conditions = Vec::new();
-                let request = ChangeRequest { write, change, programs, conditions, is_old: true };
-                Box::pin(self.change(replica, request, timeout)).await
             }
             ShardRequest::Level => {
                 // A lower level may be outdated. And the client's next request is for the leader.
@@ -278,7 +254,6 @@ impl Core {
                 Ok(ShardResponse::HandedOver)
             }
             ShardRequest::WhoLeads => Ok(ShardResponse::Leader(replica.who_leads(timeout).await)),
-            ShardRequest::TakeOver => Err(Error::too_old("taking the lead", "the leader").into()),
             ShardRequest::IndexBefore { age } => {
                 replica.read_barrier(timeout).await?;
                 Ok(ShardResponse::ReadIndex(replica.index_before(age)))

@@ -11,17 +11,8 @@ use psdb_core::client::{
     EventKind, Expiry, FeedPlace, NamedRequest, Resharding, Retention, TransactionOutcome,
 };
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::codec::frame;
 use psdb_core::env::SimDisk;
-use psdb_core::protocol::{
-    Commit, CommitRequest, Reply, RequestOwner, ShardRequest, ShardResponse, TransactionRequest,
-    Work, WriteOp,
-};
-use psdb_core::transport::{Message, Service};
-use psdb_core::{
-    ClientId, Cluster, Database, Document, DocumentId, Error, GroupId, LogIndex, RequestId,
-    ShardId, Transaction, Value,
-};
+use psdb_core::{Cluster, Database, Document, DocumentId, Error, ShardId, Transaction, Value};
 use serde_json::json;
 
 use crate::support::writers::{DELAY, Writers};
@@ -62,25 +53,6 @@ async fn shards_of(cluster: &Cluster) -> Vec<ShardId> {
 /// How many documents all replicas of one worker have.
 async fn stored_documents(cluster: &Cluster) -> u64 {
     cluster.client().workers().await.expect("lists")[0].documents
-}
-
-/// Sends a request as a client of 0.1.2 does, and returns the answer of the leader.
-async fn ask_as_old_client(
-    cluster: &Cluster,
-    shard: ShardId,
-    request: &ShardRequest,
-) -> Result<ShardResponse, Error> {
-    for worker in ["worker-1", "worker-2", "worker-3"] {
-        let (service, group) = (Service::Shard, GroupId::of_shard(shard));
-        let message = Message { service, group, timeout: TIMEOUT, body: frame::encode(request) };
-        let reply = cluster.transport("old").call(&worker.into(), message).await.expect("answers");
-        match frame::decode(&reply).expect("it is whole") {
-            Reply::Done(response) => return Ok(response),
-            Reply::Failed(error) => return Err(error),
-            Reply::NotLeader(_) | Reply::NotHere => {}
-        }
-    }
-    panic!("shard {shard} has no leader");
 }
 
 #[tokio::test(start_paused = true)]
@@ -437,49 +409,4 @@ async fn a_cluster_grows_and_keeps_the_outcomes_of_transactions() {
         assert_eq!(again, Err(Error::TransactionApplied));
     }
     assert_eq!(documents(&users).await.len(), 50);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_client_of_the_last_release_is_refused_where_it_could_go_wrong() {
-    let (cluster, users) = with_users(10).await;
-    let old = cluster.client().get_database(USERS).await.expect("exists");
-    users.reshard(1).await.expect("reshards");
-    cluster.client().grow_cluster(5).await.expect("grows");
-    let new = cluster.client().get_database(USERS).await.expect("exists");
-    let is_clear = |answer: &Result<ShardResponse, Error>| matches!(answer, Err(Error::NotReady { reason, .. }) if reason.contains("a later release"));
-
-    let read = ShardRequest::Get { database: old.id, ids: vec![user(0)] };
-    assert!(is_clear(&ask_as_old_client(&cluster, old.shards[0], &read).await));
-
-    let owned = |has_key, request| {
-        let owner = RequestOwner { user: None, has_key, is_first: false };
-        ShardRequest::Owned { owner, request: Box::new(request) }
-    };
-    let delete = Commit {
-        conditions: Vec::new(),
-        mutations: vec![WriteOp::Delete { id: user(0), if_version: None }],
-    };
-    let write = ShardRequest::Commit(CommitRequest {
-        request: RequestId {
-            client: ClientId(1),
-            sequence: 1,
-            settled_below: 1,
-            observed: LogIndex(0),
-        },
-        database: new.id,
-        content: None,
-        work: Work::Commits { commits: vec![delete], keeps_ids: false },
-    });
-    assert!(is_clear(
-        &ask_as_old_client(&cluster, new.shards[0], &owned(true, write.clone())).await
-    ));
-    ask_as_old_client(&cluster, new.shards[0], &owned(false, write)).await.expect("it has no key");
-
-    // Among four shards the key 9 selects shard 1, and among five shard 4.
-    let outcome = owned(true, TransactionRequest::Outcome { name: 9, settles: true }.into());
-    let mut answers = BTreeMap::new();
-    for shard in [1, 4] {
-        answers.insert(shard, ask_as_old_client(&cluster, ShardId(shard), &outcome).await);
-    }
-    assert!(answers[&1].is_ok() && is_clear(&answers[&4]), "{answers:?}");
 }

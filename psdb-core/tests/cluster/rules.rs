@@ -5,16 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::codec::EncodedDocument;
-use psdb_core::protocol::{
-    DocumentChange, Edit, Fields, Returned, ShardRequest, ShardResponse, Target, WriteOp,
-};
-use psdb_core::transport::Service;
-use psdb_core::transport::leader_caller::LeaderCaller;
-use psdb_core::{
-    Address, ClientId, Cluster, Database, DocumentId, Error, GroupId, Limits, LogIndex, RequestId,
-    ShardId, lambda,
-};
+use psdb_core::{Cluster, Database, DocumentId, Error, Limits, lambda};
 use serde_json::json;
 
 use crate::{TIMEOUT, eventually, heal_and_check, restart_everything, three_and_three};
@@ -192,43 +183,4 @@ async fn rules_have_limits_of_their_own() {
     let refused = items.set_rule("more", STOCK).await.expect_err("too many");
     assert!(refused.to_string().contains("at most 16"), "{refused}");
     assert_eq!(items.list_indexes().await.expect("lists").len(), Limits::INDEXES);
-}
-
-/// The requests of release 0.1.1 get an error that this release can decode.
-#[tokio::test(start_paused = true)]
-async fn an_old_client_gets_an_old_error() {
-    let cluster = three_and_three(3_203).shards(1).start().await.expect("starts");
-    items(&cluster, 1).await.set_rule("stock", STOCK).await.expect("holds");
-    let database = cluster.client().get_database("items").await.expect("exists").id;
-    let patch = EncodedDocument::from_json(br#"{"stock": -1}"#, &Limits::DEFAULT);
-    let patch = patch.expect("valid").bytes().clone();
-
-    let id = |sequence| RequestId {
-        client: ClientId(1),
-        sequence,
-        settled_below: 1,
-        observed: LogIndex(0),
-    };
-    let edit = Edit::Update { fields: Fields::Given(patch.clone()), unset: Vec::new() };
-    let (target, returned) = (Target::Id("lamp".into()), Returned::New);
-    let change = DocumentChange { target, edit, if_version: None, upsert: false, returned };
-    let operations = vec![WriteOp::Update { id: "lamp".into(), patch, if_version: None }];
-
-    let caller = LeaderCaller::new(cluster.env().clone(), cluster.transport("old"));
-    let workers = ["worker-1", "worker-2", "worker-3"].map(Address::from);
-    let group = GroupId::of_shard(ShardId(0));
-    for request in [
-        ShardRequest::Write { request: id(1), database, operations },
-        ShardRequest::Change { request: id(2), database, change },
-    ] {
-        let error =
-            match caller.call("shard", Service::Shard, group, &workers, &request, TIMEOUT).await {
-                Ok(ShardResponse::Written(mut receipt)) => {
-                    receipt.results.remove(0).expect_err("refused")
-                }
-                answer => answer.expect_err("refused"),
-            };
-        let reason = "document 'lamp' breaks the rule 'stock': the lambda is false".into();
-        assert_eq!(error, Error::InvalidDocument { reason });
-    }
 }

@@ -19,10 +19,11 @@ use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
-    AccessChange, AccessRequest, Among, Condition, ConstraintRequest, DocumentChange, Edit,
-    Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat, IndexDefinition, Introduction,
-    LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reads, Reply, RequestOwner, Returned,
-    Right, ShardRequest, Stage, Stamp, Target, TransactionRequest, Wanted, WorkerTraits,
+    AccessChange, AccessRequest, Among, CommitRequest, Condition, ConstraintRequest,
+    DocumentChange, Edit, Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat,
+    IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reads,
+    Reply, RequestOwner, Returned, Right, ShardRequest, Stage, Stamp, Target, TransactionRequest,
+    Wanted, Work, WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
@@ -527,6 +528,10 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         upsert: false,
         returned: Returned::Old,
     };
+    let change = Work::Change { change, conditions: Vec::new(), bindings: Box::default() };
+    let write = |work| {
+        ShardRequest::Commit(CommitRequest { request: request_id(), database, content: None, work })
+    };
     let poll = FeedRequest {
         database,
         feed: 0,
@@ -547,10 +552,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::OpenDatabase { database, indexes: Vec::new() }, ""),
         (ShardRequest::ClearDatabase { database, token: 1 }, ""),
         (ShardRequest::CloseDatabase { database }, ""),
-        (
-            ShardRequest::Write { request: request_id(), database, operations: Vec::new() },
-            "write admin",
-        ),
+        (write(Work::Commits { commits: Vec::new(), keeps_ids: false }), "write admin"),
         (ShardRequest::Get { database, ids: Vec::new() }, readers),
         (ShardRequest::GetFirst { database, ids: Vec::new() }, readers),
         (ShardRequest::Query { database, handle: 1, query: query() }, readers),
@@ -606,7 +608,6 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         ),
         (ShardRequest::Reconfigure { epoch: Epoch(0), members: BTreeMap::new() }, ""),
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
-        (ShardRequest::TakeOver, ""),
         (
             ShardRequest::Transit(
                 psdb::protocol::TransitRequest::Unsent { database, most: 1, after: None }.into(),
@@ -620,7 +621,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: vec![] }, readers),
         (ShardRequest::Snapshot { handle: 8, databases: vec![database; 2], saved: vec![] }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
-        (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
+        (write(change), "write admin"),
         (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),
         (
             ShardRequest::ReplicaLookups(Lookups { database, shards: vec![], lookups: vec![] }),
@@ -628,7 +629,6 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         ),
         (ShardRequest::Pipeline { database, handle: 7, part, explain: false }, readers),
         (ShardRequest::NextPage { handle: 7, cursor: 1 }, readers),
-        (ShardRequest::TakeOver.with_owner(RequestOwner::default()), ""),
     ]
 }
 

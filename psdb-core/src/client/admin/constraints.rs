@@ -233,7 +233,7 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn drop_expiry(&self) -> Result<()> {
         let database = self.untyped();
-        database.once(LongChange::DropExpiry, database.define_expiry(None)).await.map(drop)
+        database.once(LongChange::DropExpiry, database.define_expiry(None)).await
     }
 }
 
@@ -260,7 +260,7 @@ impl Database {
                     self.define_expiry(Some(wanted)).await
                 }
             };
-            self.once(LongChange::Define(&asked), Box::pin(define)).await.map(drop)
+            self.once(LongChange::Define(&asked), Box::pin(define)).await
         })
     }
 
@@ -306,7 +306,7 @@ impl Database {
             let lambda = Predicate::checked_new(&rule.to_text()?)?;
             let wanted = Definition::Rule { name, lambda: &lambda, pending: None }.into();
             let define = async { self.establish_rule(&wanted, &self.definitions().await?).await };
-            self.once(LongChange::Define(&wanted), Box::pin(define)).await.map(drop)
+            self.once(LongChange::Define(&wanted), Box::pin(define)).await
         })
     }
 

@@ -196,7 +196,7 @@ impl CreateIndex {
         let created = if self.is_unique {
             let unique = index.to_unique(condition.as_deref());
             let establish = Box::pin(self.database.establish(&unique));
-            self.database.once(LongChange::Define(&unique), establish).await.map(drop)
+            self.database.once(LongChange::Define(&unique), establish).await
         } else if condition.is_some() {
             Err(Error::InvalidRequest { reason: "only a unique index has a condition".into() })
         } else {

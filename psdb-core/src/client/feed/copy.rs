@@ -81,10 +81,7 @@ impl Database {
             hasher.write(b"constraints");
         }
         let asked = LongChange::Copy { place: hasher.finish(), name };
-        let copied = self.once(asked, copy(self, place, name, with_constraints)).await?;
-        let Some((id, documents)) = copied else {
-            return Ok(self.sibling(name).stats().await.map_err(Error::unsettled)?.documents);
-        };
+        let (id, documents) = self.once(asked, copy(self, place, name, with_constraints)).await?;
 
         // The answer may be that of an earlier attempt, whose copy was deleted since.
         if self.named().is_some()

@@ -80,7 +80,7 @@ impl<T> Database<T> {
         let asked = retention.definition(0, 1)?;
         let both = Adjustment { age: Some(retention.age), bytes: Some(retention.bytes) };
         let define = database.define_feed(Some(both)).map_ok(drop);
-        database.once(LongChange::Define(&asked), Box::pin(define)).await.map(drop)
+        database.once(LongChange::Define(&asked), Box::pin(define)).await
     }
 
     /// As [`Database::enable_feed`]. What is not given stays as it is, or gets its default if the
@@ -105,8 +105,8 @@ impl<T> Database<T> {
         // A key is tied to what was asked. The rest may have changed when a retry comes.
         let define = database.define_feed(Some(asked)).map_ok(|it| it.map(|it| (it.age, it.bytes)));
         match database.once(LongChange::AdjustFeed { age, bytes }, Box::pin(define)).await? {
-            Some(Some((age, bytes))) => Ok(Retention { age, bytes }),
-            _ => {
+            Some((age, bytes)) => Ok(Retention { age, bytes }),
+            None => {
                 let present = database.feed_info().await.map_err(Error::unsettled)?;
                 Ok(present.map_or(over_default, |feed| asked.over(feed.retention)))
             }
@@ -121,7 +121,7 @@ impl<T> Database<T> {
     pub async fn disable_feed(&self) -> Result<()> {
         let database = self.untyped();
         let define = database.define_feed(None).map_ok(drop);
-        database.once(LongChange::DisableFeed, Box::pin(define)).await.map(drop)
+        database.once(LongChange::DisableFeed, Box::pin(define)).await
     }
 
     /// The retention and the size of the feed; `None` if it is off.

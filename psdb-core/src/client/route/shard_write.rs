@@ -16,8 +16,7 @@ use super::write_id::WriteId;
 use crate::codec::digest::Hasher;
 use crate::env::Instant;
 use crate::protocol::{
-    CommitRequest, Committed, Note, RequestOwner, ShardRequest, ShardResponse, Work, WriteReceipt,
-    shard_calls,
+    CommitRequest, Committed, Note, RequestOwner, ShardRequest, ShardResponse, Work, shard_calls,
 };
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::Attempts;
@@ -71,32 +70,17 @@ pub(crate) enum KeyUse {
     Own,
     /// A write with other content.
     Other,
-    /// A write of a client before release 0.1.2, whose content is not known.
-    Old,
+    /// A write that was stored without the hash of its content.
+    Unknown,
 }
 
-/// The answer of a shard to a write.
-pub(crate) enum WriteAnswer {
-    Own(Committed),
-    /// The results of the write of a client before release 0.1.2, which has this idempotency key.
-    Old(WriteReceipt),
-}
-
-impl WriteAnswer {
-    /// The answer, for a call that cannot continue what an old client has begun.
-    pub(crate) fn own(self) -> Result<Committed> {
-        match self {
-            WriteAnswer::Own(committed) => Ok(committed),
-            WriteAnswer::Old(_) => Err(begun_by_old_client()),
-        }
-    }
-}
-
-/// The end of a retry whose first attempt has numbered its writes in another way.
-pub(crate) fn begun_by_old_client() -> Error {
+/// The end of a call whose idempotency key has a stored answer of release 0.1.2 or earlier. That
+/// answer does not say for which write it is, so the call is neither answered nor applied.
+pub(crate) fn used_before_upgrade() -> Error {
     let what = "repeating this request".into();
-    let reason = "a client before release 0.1.2 has begun it; repeat it with that client".into();
-    Error::NotReady { what, reason }.unsettled()
+    let reason = "its idempotency key was used before the upgrade; read the data to find out \
+                  whether it was applied";
+    Error::NotReady { what, reason: reason.into() }.unsettled()
 }
 
 /// One write to one shard, with all its attempts.
@@ -154,18 +138,15 @@ impl ShardWrite<'_> {
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] if another write has this idempotency key.
-    pub(crate) async fn commit(&mut self, work: Work) -> Result<WriteAnswer> {
+    pub(crate) async fn commit(&mut self, work: Work) -> Result<Committed> {
         let (database, content) = (self.place.1, self.call.content);
         let request = CommitRequest { request: self.id(), database, content, work };
         match self.send(ShardRequest::Commit(request)).await? {
-            ShardResponse::Committed(answer) if answer.memo.content == content => {
-                Ok(WriteAnswer::Own(*answer))
-            }
+            ShardResponse::Committed(answer) if answer.memo.content == content => Ok(*answer),
             ShardResponse::Committed(answer) if answer.memo.content.is_some() => {
                 Err(Error::key_of_another_write())
             }
-            ShardResponse::Committed(answer) => Ok(WriteAnswer::Old(answer.into_receipt())),
-            ShardResponse::Written(receipt) if content.is_some() => Ok(WriteAnswer::Old(receipt)),
+            ShardResponse::Committed(_) => Err(used_before_upgrade()),
             _ => Err(self.unexpected()),
         }
     }
@@ -177,11 +158,10 @@ impl ShardWrite<'_> {
         Ok(match self.send(ShardRequest::Commit(request)).await? {
             ShardResponse::Committed(answer) => match answer.memo.content {
                 _ if answer.memo.note == Note::Unused => KeyUse::Unused,
-                None => KeyUse::Old,
+                None => KeyUse::Unknown,
                 first if first == content => KeyUse::Own,
                 Some(_) => KeyUse::Other,
             },
-            ShardResponse::Written(_) => KeyUse::Old,
             _ => return Err(self.unexpected()),
         })
     }

@@ -8,7 +8,7 @@
 //! | an atomic insertion | its key | on the shard that the key selects |
 //! | any other write of documents | made from its key and the database's id | with the database |
 //!
-//! **See also:** `old_receipts` for the keys of release 0.1.2, `once` for changes of constraints.
+//! **See also:** `once` for changes of constraints.
 
 use std::sync::Arc;
 
@@ -16,17 +16,16 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::old_receipts::Inserts;
 use crate::client::database::{Database, shard_of};
 use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::map_cache::Route;
-use crate::client::route::shard_write::WriteCall;
+use crate::client::route::shard_write::{WriteCall, used_before_upgrade};
 use crate::client::transaction::{Name, Transaction};
 use crate::client::{Client, scope::Scope};
 use crate::codec::{digest, frame};
 use crate::protocol::{DatabaseNote, shard_calls};
 use crate::transport::BoxFuture;
-use crate::types::{Case, DatabaseId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId};
+use crate::types::{Case, DatabaseId, Error, Limits, Outcome, Result, ShardId};
 
 /// The idempotency key of a transaction, and what makes its note from its result.
 type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
@@ -85,7 +84,7 @@ impl Database {
         work: impl Fn(Database, Transaction) -> F,
     ) -> Result<T>
     where
-        T: Serialize + DeserializeOwned + Inserts,
+        T: Serialize + DeserializeOwned,
         F: Future<Output = Result<T>>,
     {
         if self.transaction().is_none() {
@@ -112,15 +111,13 @@ impl Database {
         work: impl Fn(Database, Transaction) -> F,
     ) -> Result<T>
     where
-        T: Serialize + DeserializeOwned + Inserts,
+        T: Serialize + DeserializeOwned,
         F: Future<Output = Result<T>>,
     {
         let home = shard_of(route, &key.stand_in(0))?;
-        let receipt = self.receipt_of((route, home), (call, key, number)).await?;
-        if let Some(number) = number.filter(|_| receipt.database.is_some())
-            && let Some(first) = self.old_receipt(call, number, receipt.name).await?
-        {
-            return Ok(first);
+        let receipt = ReceiptPlan::new((route, home), (call, key, number));
+        if let Some(number) = number {
+            self.check_key_by_name(key.part_by_name(self.name(), number), call).await?;
         }
 
         let place = (route.info.id, home);
@@ -139,43 +136,21 @@ impl Database {
         };
         match frame::decode::<(Option<u64>, T)>(&first) {
             Ok((content, result)) if content == receipt.content => Ok(result),
-            Ok((content, result))
-                if content == call.content && self.has_old_result(key, &result).await? =>
-            {
-                Ok(result)
-            }
+            // Release 0.1.2 has stored it, and has not noted for which database of this name.
+            Ok((content, _)) if content == call.content => Err(used_before_upgrade()),
             _ => Err(Error::key_of_another_write()),
         }
     }
 
-    /// Chooses the receipt of a write to the database of `route`, which has the shard `home`.
-    #[inline(never)]
-    fn receipt_of(
-        &self,
-        (route, home): (&Route, ShardId),
-        (call, key, number): (WriteCall, NamedRequest, Option<[u64; 2]>),
-    ) -> BoxFuture<'_, Result<ReceiptPlan>> {
-        let (database, first_id) = (route.info.id, route.first_id);
-        Box::pin(async move {
-            let (group, feature) = (GroupId::of_shard(home), Feature::DatabaseReceipts);
-            let has_ids = self.router().supports(group, feature, call.deadline).await;
-            let content = call.content;
-            Ok(match (has_ids.map_err(|error| call.unsent(error))?, number) {
-                (true, Some(number)) => {
-                    let name = key.part_in((database, home), number);
-                    ReceiptPlan { name, content, database: Some(database) }
-                }
-                (true, None) => {
-                    let content = Some(digest::hash(&frame::encode(&(content, first_id))));
-                    ReceiptPlan { name: key, content, database: None }
-                }
-                // A node of release 0.1.2 may get the retry.
-                (false, _) => {
-                    let name = number.map_or(key, |number| key.part_by_name(self.name(), number));
-                    ReceiptPlan { name, content, database: None }
-                }
-            })
-        })
+    /// Refuses a write that has a receipt under `name`, where release 0.1.2 has stored it. The
+    /// question also settles an attempt that was prepared when that release was stopped.
+    async fn check_key_by_name(&self, name: NamedRequest, call: WriteCall) -> Result<()> {
+        match (Name { key: name }).outcome(self.router(), true, call.deadline).await {
+            Ok(Some(_)) => Err(used_before_upgrade()),
+            // The write's own receipt decides whether a late retry is safe.
+            Ok(None) | Err(Error::SessionEvicted { .. }) => Ok(()),
+            Err(error) => Err(call.unsent(error.not_applied())),
+        }
     }
 
     /// As [`Database::first_note`] for a retry whose receipt may be gone, and else `None`. Such a
@@ -230,11 +205,75 @@ impl Database {
 }
 
 impl ReceiptPlan {
+    /// Chooses the receipt of a write to the database of `route`, which has the shard `home`.
+    fn new(
+        (route, home): (&Route, ShardId),
+        (call, key, number): (WriteCall, NamedRequest, Option<[u64; 2]>),
+    ) -> ReceiptPlan {
+        if let Some(number) = number {
+            let name = key.part_in((route.info.id, home), number);
+            return ReceiptPlan { name, content: call.content, database: Some(route.info.id) };
+        }
+        let content = Some(digest::hash(&frame::encode(&(call.content, route.first_id))));
+        ReceiptPlan { name: key, content, database: None }
+    }
+
     /// The note for an encoded answer.
     fn note(&self, answer: Bytes) -> Bytes {
         match self.database {
             Some(database) => DatabaseNote { database, note: answer }.encode(),
             None => answer,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a call is not applied again if release 0.1.2 has stored its receipt.
+
+    use std::future::ready;
+
+    use super::*;
+    use crate::Cluster;
+    use crate::client::write::once::{LongChange, NUMBER};
+
+    /// Leaves the receipt that release 0.1.2 has for the call of `notes`, under `name`.
+    async fn store_receipt(notes: &Database, name: NamedRequest) {
+        let content = notes.begin_call(&|_| {}).content;
+        let note = move |(): &()| frame::encode(&(content, ()));
+        let stored = notes.atomically(Some((name, &note)), |_, _| ready(Ok(())));
+        stored.await.expect("commits");
+    }
+
+    #[tokio::test]
+    async fn a_key_from_before_the_upgrade_is_refused_as_unknown() {
+        let cluster = Cluster::memory().await.expect("starts");
+        cluster.client().create_database("notes").await.expect("creates");
+        let with_key = |name, is_retry| {
+            let key = NamedRequest::new(name, is_retry).expect("is valid");
+            let notes = cluster.client().named(key).database("notes");
+            (notes.named().expect("has a key"), notes)
+        };
+        let insert = |notes: Database, _| async move { notes.insert_json("{}").await.map(drop) };
+
+        for (name, number) in [("part", Some([1, 2])), ("whole", None)] {
+            let (key, notes) = with_key(name, false);
+            let stored = number.map_or(key, |number| key.part_by_name("notes", number));
+            store_receipt(&notes, stored).await;
+            for is_retry in [false, true] {
+                let (_, notes) = with_key(name, is_retry);
+                let again = notes.write_atomically(notes.begin_call(&|_| {}), number, insert).await;
+                assert_eq!(again.map_err(|error| error.outcome()), Err(Outcome::Unknown), "{name}");
+            }
+        }
+
+        let (key, notes) = with_key("long", false);
+        store_receipt(&notes, key.part_by_name("notes", NUMBER)).await;
+        let plain = cluster.client().database("notes");
+        let change = Box::pin(async { plain.insert_json("{}").await.map(drop) });
+        let again = notes.once(LongChange::DropExpiry, change).await;
+        assert_eq!(again.map_err(|error| error.outcome()), Err(Outcome::Unknown));
+
+        assert_eq!(plain.stats().await.expect("counts").documents, 0);
     }
 }

@@ -14,13 +14,12 @@ use serde::{Deserialize, Serialize};
 use crate::client::database::{Database, shard_of};
 use crate::client::document::FromDocument;
 use crate::client::route::receipt::Updated;
-use crate::client::route::shard_write::{WriteAnswer, WriteCall, begun_by_old_client};
+use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::{Editing, Transaction};
 use crate::codec::EncodedDocument;
 use crate::codec::frame;
 use crate::protocol::{
-    CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, WriteReceipt,
-    Written, shard_calls,
+    CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, shard_calls,
 };
 use crate::query::{Bindings, BoundPrograms};
 use crate::transport::{BoxFuture, SmallWork};
@@ -53,22 +52,6 @@ impl Changed {
         };
         Ok(Some(Changed { updated: Updated { version, shard, term, index }, document }))
     }
-
-    /// Reads the answer that a client before release 0.1.2 got for this change. After a refusal
-    /// that client may have tried again, under another request id.
-    fn of_old(
-        shard: ShardId,
-        &WriteReceipt { term, index, ref results }: &WriteReceipt,
-        (id, returned): (&DocumentId, Returned),
-    ) -> Result<Changed> {
-        let Some(&Ok(Written { version })) = results.first() else {
-            return Err(begun_by_old_client());
-        };
-        if returned != Returned::Nothing {
-            return Err(Error::ContentLost { id: id.clone(), version });
-        }
-        Ok(Changed { updated: Updated { version, shard, term, index }, document: None })
-    }
 }
 
 impl Database {
@@ -100,12 +83,7 @@ impl Database {
                 bindings: Box::new(bindings.clone()),
             };
             let send = async move { router.begin_write(place, call, 1).commit(work).await };
-            match Box::pin(send).await? {
-                WriteAnswer::Own(committed) => Changed::of(shard, committed),
-                WriteAnswer::Old(receipt) => {
-                    Changed::of_old(shard, &receipt, (id, change.returned)).map(Some)
-                }
-            }
+            Changed::of(shard, Box::pin(send).await?)
         });
         let editing = || Editing::of_change(change, bindings, conditions);
         let changed = self.plain_or_claiming(call, pin!(changed), &editing, Ok).await?;

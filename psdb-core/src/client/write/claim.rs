@@ -24,7 +24,7 @@ use super::patch::Patch;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
 use crate::client::route::map_cache::Route;
-use crate::client::route::shard_write::{WriteCall, begun_by_old_client};
+use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::Editing;
 use crate::codec::frame;
 use crate::protocol::{DocumentChange, Edit, Note, Order, Returned, Target, Work};
@@ -47,9 +47,7 @@ impl Claim<'_> {
     /// Returns the requested document; `None` if none matches.
     async fn run(&self) -> Result<Option<Bytes>> {
         let Claim { database, route, call, .. } = *self;
-        if database.router().check_key(route, call).await? {
-            return Err(begun_by_old_client());
-        }
+        database.router().check_key(route, call).await?;
         let idempotency_key =
             call.idempotency_key.filter(|_| !is_planted(PlantedBug::ClaimWithoutChoice));
         let home = idempotency_key
@@ -69,7 +67,7 @@ impl Claim<'_> {
             let mut work = if found == Some(shard) { change() } else { Work::Choose(found) };
             let committed = loop {
                 let mut write = database.router().begin_write((shard, route.info.id), call, round);
-                let committed = write.commit(work).await?.own()?;
+                let committed = write.commit(work).await?;
                 match committed.memo.note {
                     Note::Chosen(None) => return Ok(None),
                     Note::Chosen(Some(chosen)) if Some(shard) == home && chosen != shard => {

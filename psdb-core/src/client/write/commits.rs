@@ -9,7 +9,7 @@ use crate::client::NamedRequest;
 use crate::client::route::combiner::{Call, Place};
 use crate::client::route::receipt::Updated;
 use crate::client::route::router::{Router, RouterCore};
-use crate::client::route::shard_write::{WriteAnswer, WriteCall};
+use crate::client::route::shard_write::WriteCall;
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, Note, Work, WriteOp, WriteReceipt, Written};
 use crate::transport::{BoxFuture, SmallWork};
@@ -54,16 +54,12 @@ impl RouterCore {
                 .is_some_and(|idempotency_key| idempotency_key.makes_ids_of(&commits));
             let copy = if write.may_repeat { commits.clone() } else { Vec::new() };
 
-            let mut ids = Vec::new();
-            let mut receipt = match write.commit(Work::Commits { commits, keeps_ids }).await? {
-                WriteAnswer::Own(mut done) => {
-                    if let Note::Ids(kept) = std::mem::take(&mut done.memo.note) {
-                        ids = kept;
-                    }
-                    done.into_receipt()
-                }
-                WriteAnswer::Old(receipt) => receipt,
+            let mut done = write.commit(Work::Commits { commits, keeps_ids }).await?;
+            let ids = match std::mem::take(&mut done.memo.note) {
+                Note::Ids(kept) => kept,
+                _ => Vec::new(),
             };
+            let mut receipt = done.into_receipt();
 
             // A former shard may have forgotten the first attempt, too.
             let is_retry = call.idempotency_key.is_some_and(NamedRequest::is_retry);

@@ -8,14 +8,13 @@ use futures_util::future::try_join_all;
 use crate::client::route::combiner::Place;
 use crate::client::route::map_cache::Route;
 use crate::client::route::router::RouterCore;
-use crate::client::route::shard_write::{KeyUse, WriteCall};
+use crate::client::route::shard_write::{KeyUse, WriteCall, used_before_upgrade};
 use crate::protocol::Work;
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result, ShardId};
 
 impl RouterCore {
-    /// Asks all shards about the key of a call. Returns whether the write of a client before
-    /// release 0.1.2 has it.
+    /// Asks all shards about the key of a call.
     ///
     /// # Errors
     ///
@@ -25,10 +24,10 @@ impl RouterCore {
         &'a self,
         route: &'a Route,
         call: WriteCall,
-    ) -> BoxFuture<'a, Result<bool>> {
+    ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             if call.idempotency_key.is_none() {
-                return Ok(false);
+                return Ok(());
             }
             let ask = |shard: ShardId| async move {
                 self.begin_write((shard, route.info.id), call, 1).recall().await
@@ -36,10 +35,15 @@ impl RouterCore {
             let uses = try_join_all(route.info.shards.iter().copied().map(ask)).await?;
 
             // A call that has begun must get its answer, whatever has used its key since.
-            if uses.contains(&KeyUse::Other) && !uses.contains(&KeyUse::Own) {
-                return Err(Error::key_of_another_write());
+            if uses.contains(&KeyUse::Own) {
+                Ok(())
+            } else if uses.contains(&KeyUse::Other) {
+                Err(Error::key_of_another_write())
+            } else if uses.contains(&KeyUse::Unknown) {
+                Err(used_before_upgrade())
+            } else {
+                Ok(())
             }
-            Ok(uses.contains(&KeyUse::Old) && !uses.contains(&KeyUse::Own))
         })
     }
 

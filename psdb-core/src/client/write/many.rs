@@ -28,7 +28,7 @@ use crate::client::document::FromDocument;
 use crate::client::route::combiner::Place;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::{QueryHandle, Responder};
-use crate::client::route::shard_write::{WriteCall, begun_by_old_client};
+use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::{Editing, Transaction};
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{
@@ -223,9 +223,7 @@ fn change_many(
         let handle = Arc::new(QueryHandle::new(router.clone(), database.timeout()));
         let (filter, edit, handle) = (&filter, &edit, &handle);
         let change = |route: Arc<Route>| async move {
-            if router.check_key(&route, call).await? {
-                return Err(begun_by_old_client());
-            }
+            router.check_key(&route, call).await?;
             handle.direct_to(route.info.id);
             let step = ManyStep {
                 handle: handle.number(),
@@ -314,7 +312,7 @@ impl ShardJob {
             let answer =
                 write.following(last_entry).commit(Work::Many(Box::new(self.step.clone()))).await;
             let committed = match (answer, before.again.first()) {
-                (Ok(answer), _) => answer.own()?,
+                (Ok(committed), _) => committed,
                 (Err(error), Some(busy)) => return Err(while_busy(error, busy)),
                 (Err(error), None) => return Err(error),
             };

@@ -21,7 +21,6 @@ pub(super) mod insert;
 pub(super) mod insert_error;
 mod key;
 pub(super) mod many;
-mod old_receipts;
 pub(super) mod once;
 pub(super) mod one;
 mod optimistic;

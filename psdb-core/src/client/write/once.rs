@@ -18,16 +18,16 @@ use serde::de::DeserializeOwned;
 
 use crate::client::database::Database;
 use crate::client::route::idempotency::NamedRequest;
-use crate::client::route::shard_write::WriteCall;
+use crate::client::route::shard_write::{WriteCall, used_before_upgrade};
 use crate::client::transaction::Name;
 use crate::codec::{digest, frame};
 use crate::protocol::IndexDefinition;
 use crate::protocol::calls::{self};
 use crate::transport::BoxFuture;
-use crate::types::{DatabaseId, Error, Feature, GroupId, Outcome, Result};
+use crate::types::{DatabaseId, Error, Outcome, Result};
 
 /// The number of the transaction that leaves the receipt.
-const NUMBER: [u64; 2] = [u64::MAX; 2];
+pub(super) const NUMBER: [u64; 2] = [u64::MAX; 2];
 /// How often a copy looks whether an earlier attempt has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -63,7 +63,6 @@ struct Completed {
 
 impl Database {
     /// Runs `change`, unless an earlier call with the same idempotency key has completed it.
-    /// Returns `None` if that call was one of release 0.1.2, which keeps no result.
     ///
     /// # Errors
     ///
@@ -72,12 +71,11 @@ impl Database {
         &self,
         asked: LongChange<'_>,
         change: BoxFuture<'_, Result<T>>,
-    ) -> Result<Option<T>> {
-        let Some(key) = self.named() else { return change.await.map(Some) };
+    ) -> Result<T> {
+        let Some(key) = self.named() else { return change.await };
         let change = Box::pin(async move { change.await.map(|result| frame::encode(&result)) });
         let result = self.once_under(key, &asked, change).await?;
-        let result = result.map(|result| frame::decode(&result)).transpose();
-        result.map_err(|_| Error::unexpected_response("a shard"))
+        frame::decode(&result).map_err(|_| Error::unexpected_response("a shard"))
     }
 
     #[inline(never)]
@@ -86,7 +84,7 @@ impl Database {
         key: NamedRequest,
         asked: &'a LongChange<'_>,
         change: BoxFuture<'a, Result<Bytes>>,
-    ) -> BoxFuture<'a, Result<Option<Bytes>>> {
+    ) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
             self.check_name()?;
             self.check_alone("a change with an idempotency key")?;
@@ -99,10 +97,9 @@ impl Database {
             let database = database.map(|route| route.first_id);
 
             match note.as_deref().map(frame::decode::<Completed>) {
-                Some(Ok(first)) => return first.answer(content, (self.name(), database)).map(Some),
-                // It has the form of release 0.1.2, which does not say for which change. It counts
-                // as this one, as it did there: applying it again could bring back an expiry.
-                Some(Err(_)) => return Ok(None),
+                Some(Ok(first)) => return first.answer(content, (self.name(), database)),
+                // Release 0.1.2 has stored it, and has not noted for which change.
+                Some(Err(_)) => return Err(used_before_upgrade()),
                 None => {
                     let remembers = Name { key: name }.check_memory(self.router(), call.deadline);
                     remembers.await.map_err(unsent)?;
@@ -123,12 +120,11 @@ impl Database {
                 changed => changed?,
             };
 
-            let completed = Completed { content, database, result: result.clone() };
-            let completed = completed.receipt(call.content, last_database.is_some());
+            let completed = frame::encode(&Completed { content, database, result: result.clone() });
             let note = move |(): &()| completed.clone();
             match self.atomically(Some((name, &note)), |_, _| ready(Ok(()))).await {
                 // Another attempt was faster.
-                Ok(()) | Err(Error::TransactionApplied) => Ok(Some(result)),
+                Ok(()) | Err(Error::TransactionApplied) => Ok(result),
                 Err(error) => Err(error.unsettled()),
             }
         })
@@ -141,15 +137,15 @@ impl Database {
         call: WriteCall,
         receipt: NamedRequest,
         asked: &LongChange<'_>,
-        last_database: Option<DatabaseId>,
+        last_database: DatabaseId,
     ) -> Result<bool> {
-        let (LongChange::Copy { name, .. }, Some(last)) = (asked, last_database) else {
+        let LongChange::Copy { name, .. } = asked else {
             return Ok(false);
         };
         let (router, env) = (self.router(), self.router().env());
         loop {
             match self.client().get_database(name).await {
-                Ok(target) if target.id > last => {}
+                Ok(target) if target.id > last_database => {}
                 Ok(_) | Err(Error::DatabaseNotFound { .. }) => return Ok(false),
                 Err(error) => return Err(error.unsettled()),
             }
@@ -171,37 +167,23 @@ impl Database {
         }
     }
 
-    /// Takes the key of a call on the masters, as soon as they can compare contents. Returns the
-    /// database that was created last before the first attempt.
+    /// Takes the key of a call on the masters. Returns the database that was created last before
+    /// the first attempt.
     async fn reserve_key(
         &self,
         call: WriteCall,
         asked: &LongChange<'_>,
         content: (u64, DatabaseId),
-    ) -> Result<Option<DatabaseId>> {
-        let router = self.router();
-        let compares = router.supports(GroupId::METADATA, Feature::KeyContents, call.deadline);
-        if !compares.await.map_err(|error| call.unsent(error))? {
-            return Ok(None);
-        }
-
+    ) -> Result<DatabaseId> {
         // A copy needs the permission to administer only its target.
         let database = if let LongChange::Copy { name, .. } = asked { name } else { self.name() };
         let content = digest::hash(&frame::encode(&content));
         let request = |request| calls::ReserveKey { request, database: database.into(), content };
-        router.command_masters_once(&request, call.deadline, call.idempotency_key).await.map(Some)
+        self.router().command_masters_once(&request, call.deadline, call.idempotency_key).await
     }
 }
 
 impl Completed {
-    /// Encodes the receipt of a call that has the hash `of_call`.
-    ///
-    /// Until the upgrade is finished, a node of release 0.1.2 may run another attempt. If that ends
-    /// second, it reads this receipt, and takes any form but its own for that of another write.
-    fn receipt(&self, of_call: Option<u64>, is_upgraded: bool) -> Bytes {
-        if is_upgraded { frame::encode(self) } else { frame::encode(&(of_call, ())) }
-    }
-
     /// The answer to a call with this `content`. `present` is the database that is called `name`.
     fn answer(self, content: u64, (name, present): (&str, Result<DatabaseId>)) -> Result<Bytes> {
         if content != self.content {
@@ -212,25 +194,5 @@ impl Completed {
             Ok(_) | Err(Error::DatabaseNotFound { .. }) => Ok(self.result),
             Err(error) => Err(error.unsettled()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    //! Proves that release 0.1.2 can read a receipt as long as its nodes may run.
-
-    use super::*;
-
-    #[test]
-    fn a_receipt_has_the_old_form_until_the_upgrade_is_finished() {
-        let completed = Completed { content: 1, database: DatabaseId(2), result: Bytes::new() };
-        for hash in [0, 7, u64::MAX] {
-            let old = completed.receipt(Some(hash), false);
-            assert_eq!(frame::decode::<(Option<u64>, ())>(&old), Ok((Some(hash), ())));
-            assert!(frame::decode::<Completed>(&old).is_err(), "the forms cannot be confused");
-        }
-
-        let new = completed.receipt(Some(7), true);
-        assert_eq!(frame::decode::<Completed>(&new).map(|it| it.content), Ok(1));
     }
 }

@@ -190,11 +190,6 @@ impl Shard {
         self.databases.get(&id).map_or(Ok(()), |database| database.transit.check_serves())
     }
 
-    /// Whether a database had other shards before.
-    pub(crate) fn has_former_layout(&self, id: DatabaseId) -> bool {
-        self.databases.get(&id).is_some_and(|database| database.transit.source.is_some())
-    }
-
     /// The source of each database that began as the target of a resharding.
     pub(crate) fn sources(&self) -> Vec<(DatabaseId, DatabaseId)> {
         self.databases.iter().filter_map(|(id, it)| Some((*id, it.transit.source?))).collect()

@@ -67,8 +67,6 @@ pub(super) struct ChangeRequest {
     pub(super) programs: BoundPrograms,
     /// Further conditions of the caller.
     pub(super) conditions: Vec<Expected>,
-    /// Whether it came as `ShardRequest::Change` (`old_clients`).
-    pub(super) is_old: bool,
 }
 
 /// A change that waits for its answer.

@@ -9,13 +9,12 @@ use super::plan::{Pace, Planner, Step};
 use super::{ChangeRequest, Lead, Waiting};
 use crate::codec::{EncodedDocument, digest};
 use crate::protocol::{
-    ChangeOutcome, Commit, Committed, DocumentChange, Expected, Kept, Note, Returned, ShardResponse,
+    Commit, Committed, DocumentChange, Expected, Kept, Note, Returned, ShardResponse,
 };
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
 use crate::shard::{Command, Planned, Response, Shard, ShardView, with_times};
 use crate::types::{Code, DatabaseId, DocumentId, Error, PlantedBug, Timestamp, is_planted};
 use crate::worker::commits::answered;
-use crate::worker::old_clients;
 use crate::worker::service::Answer;
 
 /// The most bytes of documents that a round writes, unless a single one is larger.
@@ -91,7 +90,7 @@ impl Round {
 
     /// Sorts a change by what planning it has led to. Returns how many bytes it writes.
     fn note(&mut self, waiting: Waiting, step: Result<Step, Error>, pace: &Pace) -> usize {
-        let ChangeRequest { change, is_old, .. } = &waiting.request;
+        let change = &waiting.request.change;
         match step {
             Ok(Step::Write(planned, seen)) => {
                 let bytes = planned.size_bytes();
@@ -121,9 +120,6 @@ impl Round {
             Ok(Step::Later) => self.later.push(waiting),
             _ if waiting.lead != Lead::Confirmed => {
                 self.later.push(Waiting { lead: Lead::Wanted, ..waiting });
-            }
-            Ok(Step::NoMatch) if *is_old => {
-                waiting.answer(Ok(ShardResponse::Changed(ChangeOutcome::NoMatch)));
             }
             // Logged, so that a late attempt of this request cannot change a document any more.
             Ok(Step::NoMatch) => self.propose(waiting, Vec::new(), Note::NoMatch, None),
@@ -222,7 +218,7 @@ fn respond(
     if let ShardResponse::Committed(committed) = &mut answer {
         add_large_document(replica, request.write.database, committed, planned);
     }
-    if request.is_old { Ok(old_clients::changed(replica, request, answer)?) } else { Ok(answer) }
+    Ok(answer)
 }
 
 /// Adds the returned document to an answer, if it was too large for the answer in the log, and the
