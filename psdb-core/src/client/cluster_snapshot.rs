@@ -176,7 +176,7 @@ impl ClusterSnapshot {
             loop {
                 router.env().sleep(INTERVAL).await;
                 for (shard, at) in &kept_at {
-                    let request = TransactionRequest::At { handle, request: None };
+                    let request = TransactionRequest::At { handle };
                     router.notify(*shard, Some(at.clone()), request);
                 }
             }

@@ -20,7 +20,7 @@ use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, Envelope, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
-    MasterResponse, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
+    MasterResponse, Ownable as _, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
 };
 use crate::raft::ProposeError;
 use crate::sharding::Placement;
@@ -75,7 +75,7 @@ impl Core {
         if let Some(answer) = self.answer_for_recovery(&metadata, &request) {
             return answer;
         }
-        if request.can_have_owner() && !self.group.supports(Feature::Base) {
+        if request.has_request_id() && !self.group.supports(Feature::Base) {
             Box::pin(self.require(Feature::Base, timeout)).await?;
             metadata = self.group.state();
         }
@@ -259,8 +259,9 @@ impl Core {
             | MasterRequest::SurveySources
             | MasterRequest::AnnounceMasters { .. }
             | MasterRequest::GetActivity
-            | MasterRequest::Compact { .. }
-            | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
+            | MasterRequest::Compact { .. } => {
+                Err(Error::unexpected_response("the metadata").into())
+            }
         }
     }
 

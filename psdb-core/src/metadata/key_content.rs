@@ -70,7 +70,7 @@ impl KeyContent {
     /// Whether a write with this content may be a retry of `first`.
     ///
     /// Hashes with different salts say nothing about their passwords. So all attempts of a key use
-    /// one salt (`Client::password_salt`), except those of clients of release 0.1.2.
+    /// one salt (`Client::password_salt`).
     pub(crate) fn repeats(self, first: KeyContent) -> bool {
         let passwords = self.password.zip(first.password);
         let is_other_password = passwords.is_some_and(|(a, b)| a.salt == b.salt && a != b);

@@ -479,7 +479,6 @@ impl MasterRequest {
             MasterRequest::Access(AccessRequest::List) => (Operation::ListUsers, ""),
             MasterRequest::Access(AccessRequest::Save) => (Operation::BackupUsers, ""),
             MasterRequest::Access(AccessRequest::Change { change, .. }) => change.operation(),
-            MasterRequest::Owned { request, .. } => return request.operation(),
             MasterRequest::Heartbeat(_)
             | MasterRequest::Introduce(_)
             | MasterRequest::Survey { .. }
@@ -552,7 +551,7 @@ impl ShardRequest {
         let to_read = |reads: &Reads| (Operation::Get, reads.database);
         let to_write = |writes: &Writes| (operation_of_commits(&writes.commits), writes.database);
         match &**request {
-            TransactionRequest::Read { seen, .. } => seen.reads.iter().map(to_read).collect(),
+            TransactionRequest::Read { seen } => seen.reads.iter().map(to_read).collect(),
             TransactionRequest::Hold { documents, .. }
             | TransactionRequest::Queue { documents, .. } => {
                 documents.iter().map(to_read).collect()
@@ -628,9 +627,6 @@ impl ShardRequest {
             }
             // The search reads all documents, also where full scans are denied.
             ShardRequest::Constraint { database, .. } => (Operation::SetRule, database),
-            ShardRequest::Stale { request, .. }
-            | ShardRequest::Owned { request, .. }
-            | ShardRequest::Bound { request, .. } => return request.part_of(),
             ShardRequest::NextPage { handle, .. }
             | ShardRequest::CloseCursor { handle }
             | ShardRequest::KeepCursor { handle } => {
@@ -638,10 +634,6 @@ impl ShardRequest {
             }
             ShardRequest::Transaction(request) => {
                 let operation = match &**request {
-                    TransactionRequest::Read { request: Some(request), .. }
-                    | TransactionRequest::At { request: Some(request), .. } => {
-                        return request.part_of();
-                    }
                     TransactionRequest::Inquire { .. } | TransactionRequest::Undecided => {
                         return None;
                     }

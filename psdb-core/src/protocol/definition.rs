@@ -7,10 +7,10 @@
 //!
 //! Invariant: the entries of an index depend only on its name, its paths, and its kind or unit.
 //!
-//! **See also:** `previous::definitions` for the translation, and `client::admin::redefine` for the
+//! **See also:** `definition_marks` for the translation, and `client::admin::redefine` for the
 //! steps that set a constraint.
 
-use super::previous::definitions::{has_unknown_language, without_marks};
+use super::definition_marks::{has_unknown_language, without_marks};
 use super::{FeedSettings, IndexDefinition, IndexStatus, MigrationMark};
 use crate::codec::RESERVED_FIELDS;
 use crate::query::search::{self, SearchKind};

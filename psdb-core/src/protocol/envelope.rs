@@ -10,10 +10,8 @@
 //! bit and its value, so those are for hints. A new option takes the next free bit of its half. A
 //! request without options is sent by itself, in an ordinary frame.
 //!
-//! Invariant: the request in a decoded envelope has no other request inside, except in
-//! lookups.
-//!
-//! **See also:** `previous::requests` for the form of release 0.1.2.
+//! Invariant: no request has another request inside, except lookups. So permissions are checked on
+//! the request in the envelope.
 
 use std::time::Duration;
 
@@ -22,7 +20,6 @@ use serde::de::DeserializeOwned;
 use serde::ser::{SerializeTuple as _, Serializer};
 use serde::{Deserialize, Serialize};
 
-use super::previous::requests::{self, Nested};
 use super::{Framed, MasterRequest, RequestOwner, Seen, ShardRequest, TransactionRequest};
 use crate::codec::frame::{self, ENVELOPE_VERSION, FrameError};
 use crate::query::Bindings;
@@ -33,10 +30,12 @@ const BINDINGS: u64 = 1 << 1;
 const MAX_AGE: u64 = 1 << 2;
 const READ_FROM: u64 = 1 << 3;
 const NAMED_FIELDS: u64 = 1 << 4;
-const FEED_POLL: u64 = 1 << 32;
-const FEED_SNAPSHOT: u64 = 1 << 33;
+const FEED_SNAPSHOT: u64 = 1 << 32;
 /// The bits that a node has to know and this release does not.
 const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM | NAMED_FIELDS);
+
+/// The number of the variant [`ShardRequest::Feed`].
+const FEED_VARIANT: u8 = 28;
 
 /// A request with its options.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,8 +86,8 @@ impl ReadFrom {
     /// The request that only finds the state: it checks the earlier reads, or renews the pin.
     pub(crate) fn alone(self) -> ShardEnvelope {
         match self {
-            ReadFrom::Unchanged(seen) => TransactionRequest::Read { seen, request: None }.into(),
-            ReadFrom::Pinned(handle) => TransactionRequest::At { handle, request: None }.into(),
+            ReadFrom::Unchanged(seen) => TransactionRequest::Read { seen }.into(),
+            ReadFrom::Pinned(handle) => TransactionRequest::At { handle }.into(),
         }
     }
 }
@@ -124,11 +123,7 @@ impl ShardEnvelope {
 /// Whether a message to a shard asks for records of a feed. Only its first bytes are read. Do not
 /// use this for permissions: the sender can encode the same request in other ways.
 pub fn is_feed_poll(body: &[u8]) -> bool {
-    if frame::version_of(body) != Some(ENVELOPE_VERSION) {
-        return requests::is_feed_poll(body);
-    }
-    let bits = frame::read_bare::<u64>(frame::unchecked_payload(body));
-    bits.is_some_and(|(bits, _)| bits & FEED_POLL != 0)
+    kind_of_request(body) == Some(FEED_VARIANT)
 }
 
 /// A number that all messages to a shard with the same variant of request have. Like
@@ -163,8 +158,8 @@ impl<R: Serialize> Serialize for Payload<'_, R> {
     }
 }
 
-/// Encodes an envelope whose request takes about `size_bytes`. `hints` are further bits.
-fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -> Bytes {
+/// Encodes an envelope whose request takes about `size_bytes`.
+fn encode<R: Serialize>(envelope: &Envelope<R>, size_bytes: usize) -> Bytes {
     let RequestOptions {
         owner,
         bindings,
@@ -182,7 +177,7 @@ fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -
         (NAMED_FIELDS, named_fields.is_some()),
         (FEED_SNAPSHOT, *is_feed_snapshot),
     ];
-    match present.iter().filter(|(_, is_set)| *is_set).fold(hints, |bits, (bit, _)| bits | bit) {
+    match present.iter().filter(|(_, is_set)| *is_set).fold(0, |bits, (bit, _)| bits | bit) {
         0 => frame::encode_sized(frame::VERSION, &envelope.request, size_bytes),
         bits => {
             let size_bytes = size_bytes + bindings.size_bytes();
@@ -191,9 +186,9 @@ fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -
     }
 }
 
-fn decode<R: Nested + DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, FrameError> {
+fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, FrameError> {
     if frame::version_of(bytes) != Some(ENVELOPE_VERSION) {
-        return Ok(R::unnest(frame::decode::<R>(bytes)?.into()));
+        return Ok(frame::decode::<R>(bytes)?.into());
     }
 
     let rest = &mut frame::payload_of(ENVELOPE_VERSION, bytes)?;
@@ -212,7 +207,7 @@ fn decode<R: Nested + DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, Fra
         is_feed_snapshot: has(FEED_SNAPSHOT),
         is_only_message: false,
     };
-    Ok(R::unnest(Envelope { request, options }))
+    Ok(Envelope { request, options })
 }
 
 /// Reads the next value of a payload.
@@ -226,8 +221,7 @@ fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, FrameError> {
 impl Framed for ShardEnvelope {
     #[inline(never)]
     fn to_frame(&self) -> Bytes {
-        let hints = if matches!(self.request, ShardRequest::Feed(_)) { FEED_POLL } else { 0 };
-        encode(self, hints, self.request.size_bytes())
+        encode(self, self.request.size_bytes())
     }
 
     #[inline(never)]
@@ -239,7 +233,7 @@ impl Framed for ShardEnvelope {
 impl Framed for Envelope<MasterRequest> {
     #[inline(never)]
     fn to_frame(&self) -> Bytes {
-        encode(self, 0, 0)
+        encode(self, 0)
     }
 
     #[inline(never)]
@@ -250,7 +244,7 @@ impl Framed for Envelope<MasterRequest> {
 
 #[cfg(test)]
 mod tests {
-    //! Proves that each set of options survives both forms, and what happens to unknown options.
+    //! Proves that each set of options survives its frame, and what happens to unknown options.
 
     use super::*;
     use crate::protocol::shard_calls::{Count, ShardCall as _};
@@ -269,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn all_options_survive_both_forms() {
+    fn all_options_survive_their_frame() {
         let seen = Seen { since: LogIndex(3), reads: Vec::new() };
         for read_from in [None, Some(ReadFrom::Pinned(4)), Some(ReadFrom::Unchanged(seen))] {
             for chosen in 0..8 {
@@ -282,12 +276,9 @@ mod tests {
                     ..RequestOptions::default()
                 };
                 let envelope = Envelope { request, options };
-                let nested = envelope.to_nested_frame();
-                assert_eq!(frame::version_of(&nested), Some(frame::VERSION));
-                for frame in [envelope.to_frame(), nested] {
-                    assert_eq!(ShardEnvelope::from_frame(&frame).as_ref(), Ok(&envelope));
-                    assert!(!is_feed_poll(&frame));
-                }
+                let frame = envelope.to_frame();
+                assert_eq!(ShardEnvelope::from_frame(&frame), Ok(envelope));
+                assert!(!is_feed_poll(&frame));
             }
         }
     }
@@ -321,25 +312,13 @@ mod tests {
         assert!(matches!(with(1 << 31), Err(FrameError::Payload(_))));
     }
 
-    /// Permissions are checked on the request in the envelope, so none may hide inside it.
     #[test]
-    fn no_wrapper_is_left_inside_an_envelope() {
-        let forged = RequestOwner { has_key: true, ..RequestOwner::default() };
-        let inner = ShardRequest::Owned { owner: forged, request: ShardRequest::TakeOver.into() };
-        let stale = ShardRequest::Stale { max_age: Duration::ZERO, request: Box::new(inner) };
-        let sent = ShardEnvelope::from(stale).owned_by(Some(RequestOwner::default()));
-
-        let received = ShardEnvelope::from_frame(&sent.to_frame()).unwrap();
-        assert_eq!(received.request, ShardRequest::TakeOver);
-        assert_eq!(received.options.owner, Some(RequestOwner::default()));
-    }
-
-    #[test]
-    fn a_poll_of_a_feed_is_known_in_both_forms() {
+    fn a_poll_of_a_feed_is_known_with_and_without_options() {
         let (stamp, wait) = (Stamp::default(), Duration::ZERO);
         let poll =
             FeedRequest { database: DatabaseId(1), feed: 0, stamp, wanted: Wanted::All, wait };
         let poll = ShardEnvelope::from(ShardRequest::Feed(poll.into()));
-        assert!(is_feed_poll(&poll.to_frame()) && is_feed_poll(&poll.to_nested_frame()));
+        assert!(is_feed_poll(&poll.to_frame()));
+        assert!(is_feed_poll(&poll.owned_by(Some(RequestOwner::default())).to_frame()));
     }
 }

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::access::{AccessRequest, AccessResponse, Right};
 use super::introduction::{Introduction, Stage};
 use super::lock::{LockRequest, LockResponse};
-use super::owner::RequestOwner;
 use super::release::NodeRelease;
 use super::shard_recovery::{RecoveryDecision, ShardRecovery};
 use super::survey::{Recovery, WorkerSurvey};
@@ -237,6 +236,9 @@ pub struct NodeProblem {
 
 /// A request to the masters. Their leader answers it, and its answer is linearizable. Only an
 /// introduction is answered by every master, and the question for its release by every node.
+///
+/// The masters store a hash of a request that has an idempotency key (`metadata::KeyContent`). So
+/// such a variant keeps its position and its fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum MasterRequest {
     /// Creates a database on the shards with the least load, and opens it there.
@@ -360,13 +362,10 @@ pub enum MasterRequest {
     },
     /// A request about users.
     Access(AccessRequest),
-    /// A change, with the owner of its request id.
-    Owned {
-        /// Who sends the change.
-        owner: RequestOwner,
-        /// The change.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<MasterRequest>,
+    /// A worker reports that a repair has dropped writes of its shards. Repeatable.
+    ReportLostWrites {
+        /// Its name.
+        worker: String,
     },
     /// Returns the release of the node that is asked. Nodes before 0.1.2 cannot read it.
     GetRelease,
@@ -520,11 +519,6 @@ pub enum MasterRequest {
     GetMigrationSize {
         /// The name of the database.
         name: String,
-    },
-    /// A worker reports that a repair has dropped writes of its shards. Repeatable.
-    ReportLostWrites {
-        /// Its name.
-        worker: String,
     },
 }
 

@@ -34,9 +34,14 @@ pub struct RequestOwner {
     pub is_first: bool,
 }
 
-impl ShardRequest {
-    /// Whether it has a request id. The owner of other requests has no meaning.
-    pub(crate) fn can_have_owner(&self) -> bool {
+/// A request that can be sent with its owner.
+pub trait Ownable {
+    /// Whether the request has a request id. The owner of other requests has no meaning.
+    fn has_request_id(&self) -> bool;
+}
+
+impl Ownable for ShardRequest {
+    fn has_request_id(&self) -> bool {
         match self {
             ShardRequest::Transaction(request) => matches!(
                 **request,
@@ -47,9 +52,8 @@ impl ShardRequest {
     }
 }
 
-impl MasterRequest {
-    /// Whether it has a request id. The owner of other requests has no meaning.
-    pub(crate) fn can_have_owner(&self) -> bool {
+impl Ownable for MasterRequest {
+    fn has_request_id(&self) -> bool {
         match self {
             MasterRequest::Lock(request) => !matches!(request, LockRequest::List),
             request => matches!(

@@ -3,9 +3,8 @@
 //! A kind is one row of a table, so there is no kind without advice.
 //!
 //! A client finds some problems itself. Others only a node can see: it sends a [`Finding`], which
-//! is a sentence that begins with the words of its [`Symptom`]. These words identify the kind, also
-//! in the sentences of release 0.1.1, and a client of any release can show a sentence that it does
-//! not know.
+//! is a sentence that begins with the words of its [`Symptom`]. These words identify the kind, and
+//! a client can show a sentence that it does not know.
 //!
 //! Invariant: the name of a kind and the first words of a symptom never change.
 //!
@@ -58,7 +57,7 @@ macro_rules! kinds {
             }
 
             /// The first words of each kind that a node reports.
-            pub(super) const OPENINGS: &[(&str, ProblemKind)] = &[$(($opening, Self::$symptom),)*];
+            const OPENINGS: &[(&str, ProblemKind)] = &[$(($opening, Self::$symptom),)*];
         }
 
         impl Symptom {
@@ -165,6 +164,14 @@ kinds! {
     }
 }
 
+impl ProblemKind {
+    /// Returns the kind of a sentence that a node has reported.
+    pub(crate) fn of_sentence(sentence: &str) -> ProblemKind {
+        let known = Self::OPENINGS.iter().find(|(words, _)| sentence.starts_with(words));
+        known.map_or(Self::Unknown, |(_, kind)| *kind)
+    }
+}
+
 /// A problem that a node reports, in one sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding(String);
@@ -190,9 +197,22 @@ impl From<Finding> for String {
 
 #[cfg(test)]
 mod tests {
-    //! Proves that no two kinds share a name or an advice.
+    //! Proves that no two kinds share a name or an advice, and that a sentence has its kind.
 
     use super::ProblemKind;
+
+    #[test]
+    fn the_first_words_of_a_sentence_are_its_kind() {
+        for (sentence, kind) in [
+            ("its disk is nearly full and takes nothing but deletions", "disk_full"),
+            ("the replicas at w1:7 are far behind (shards 1)", "replicas_behind"),
+            ("its clock is 7 s behind the others: set it right", "wrong_clock"),
+            ("a certificate in w1.pem has expired", "certificate"),
+            ("its fan is loud", "unknown"),
+        ] {
+            assert_eq!(ProblemKind::of_sentence(sentence).as_str(), kind);
+        }
+    }
 
     #[test]
     fn each_kind_has_a_name_and_an_advice_of_its_own() {

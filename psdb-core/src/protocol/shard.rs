@@ -25,14 +25,13 @@ use serde::{Deserialize, Serialize};
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
     Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse, FeedPage, FeedRequest,
-    FeedState, IndexDefinition, LookedUp, Lookups, ReplicaLookedUp, RequestOwner,
-    TransactionRequest, TransactionResponse, Work,
+    FeedState, IndexDefinition, LookedUp, Lookups, ReplicaLookedUp, TransactionRequest,
+    TransactionResponse, Work,
 };
 use crate::query::pipeline::{Report, ShardPart, Unseen};
 use crate::query::search::{ScoredWords, TextCounts};
 use crate::query::{
-    Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec,
-    Skipped,
+    Aggregate, Asked, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec, Skipped,
 };
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
@@ -157,14 +156,6 @@ pub enum ShardRequest {
     },
     /// Returns the last applied index of the group. The leader answers it after its read barrier.
     ReadIndex,
-    /// The option `max_age` of an envelope, as release 0.1.2 sends it.
-    Stale {
-        /// How old the answer may be.
-        max_age: Duration,
-        /// The read.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<ShardRequest>,
-    },
     /// Takes the next step towards exactly these members of the shard's group. The masters repeat
     /// this request until it is done.
     Reconfigure {
@@ -213,27 +204,10 @@ pub enum ShardRequest {
         /// The ids. The documents are returned in this order.
         ids: Vec<DocumentId>,
     },
-    /// The option `owner` of an envelope, as release 0.1.2 sends it.
-    Owned {
-        /// Who sends the write.
-        owner: RequestOwner,
-        /// The write.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<ShardRequest>,
-    },
     /// Returns the level of the group.
     Level,
     /// Writes documents.
     Commit(CommitRequest),
-    /// The option `bindings` of an envelope, as release 0.1.2 sends it.
-    Bound {
-        /// The values of the parameters.
-        bindings: Box<Bindings>,
-        /// [`ShardRequest::Query`], [`ShardRequest::Count`], [`ShardRequest::Group`] or
-        /// [`ShardRequest::Explain`].
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<ShardRequest>,
-    },
     /// Short reads on all shards of the worker, from level 4 on. The message may name any group
     /// that has a replica there.
     Lookups(Lookups),
@@ -320,12 +294,6 @@ impl ShardRequest {
             ShardRequest::Commit(CommitRequest { database, work: Work::Many(step), .. }) => {
                 Some((*database, step.handle))
             }
-            ShardRequest::Bound { request, .. } => request.query(),
-            ShardRequest::Transaction(request) => match &**request {
-                TransactionRequest::Read { request, .. }
-                | TransactionRequest::At { request, .. } => request.as_ref()?.query(),
-                _ => None,
-            },
             _ => None,
         }
     }

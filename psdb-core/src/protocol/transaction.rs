@@ -290,9 +290,6 @@ pub enum TransactionRequest {
     Read {
         /// The earlier reads.
         seen: Seen,
-        /// A read in the same state, as release 0.1.2 sends the option `read_from`.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Option<Box<ShardRequest>>,
     },
     /// As [`TransactionRequest::Queue`], in one request. It goes on without its turn after some
     /// seconds. For levels below 5.
@@ -361,9 +358,6 @@ pub enum TransactionRequest {
     At {
         /// The number of the snapshot.
         handle: u64,
-        /// A read from that state, as release 0.1.2 sends the option `read_from`.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Option<Box<ShardRequest>>,
     },
     /// Returns whether the shard has forgotten any outcome. From level 5 on.
     HasForgotten,

@@ -29,7 +29,6 @@ use super::{Message, Service, Transport, TransportError, Unencoded};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::protocol::previous::requests::to_nested;
 use crate::protocol::{Reply, ShardEnvelope, ShardResponse};
 use crate::sorted::SortedMap;
 use crate::types::{
@@ -277,7 +276,7 @@ impl LeaderCaller {
         let reply = self.transport.call_unencoded(&to, call)?.await;
 
         let waited = || self.env.instant().elapsed_since(sent);
-        match attempts.note_reply(&to, reply.map(Ok), timeout, &waited)? {
+        match attempts.note_reply(&to, reply.map(Ok), timeout, &waited) {
             Step::Done(answer) => Some(Ok((to, answer))),
             Step::Failed(error) => Some(Err(error)),
             Step::Hint(_) | Step::Next | Step::Busy | Step::NotHere => None,
@@ -313,8 +312,7 @@ impl LeaderCaller {
         others.cloned().chain(known.clone()).collect()
     }
 
-    /// Sends the request to one node, and notes the result. A worker may have gone back to release
-    /// 0.1.2 in the last moment of an upgrade, so one that cannot read an envelope gets that form.
+    /// Sends the request to one node, and notes the result.
     async fn attempt<A: DeserializeOwned>(
         &self,
         target: Target<'_>,
@@ -324,31 +322,11 @@ impl LeaderCaller {
         attempt: Duration,
         attempts: &mut Attempts,
     ) -> Step<A> {
-        let mut body = Some(body.clone());
-        while let Some(sent) = body {
-            if let Some(step) = self.send(target, to, &sent, deadline, attempt, attempts).await {
-                return step;
-            }
-            body = to_nested(&sent, target.service == Service::Master);
-        }
-        Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
-    }
-
-    /// Sends one message, and notes the result; `None` if the node cannot read it.
-    async fn send<A: DeserializeOwned>(
-        &self,
-        target: Target<'_>,
-        to: &Address,
-        body: &Bytes,
-        deadline: Instant,
-        attempt: Duration,
-        attempts: &mut Attempts,
-    ) -> Option<Step<A>> {
         let left = deadline.elapsed_since(self.env.instant());
         if left.is_zero() {
             let too_late = || "the timeout ended before the request was sent".to_owned().into();
             attempts.cause.get_or_insert_with(too_late);
-            return Some(Step::Next);
+            return Step::Next;
         }
 
         attempts.allowed.get_or_insert(left);
@@ -421,14 +399,14 @@ impl Attempts {
         Attempts { uncertain, ..Attempts::default() }
     }
 
-    /// Notes the end of an attempt that had `timeout`; `None` if the node cannot read the request.
+    /// Notes the end of an attempt that had `timeout`.
     fn note_reply<A>(
         &mut self,
         to: &Address,
         reply: Result<Result<Reply<A>, frame::FrameError>, TransportError>,
         timeout: Duration,
         waited: &dyn Fn() -> Duration,
-    ) -> Option<Step<A>> {
+    ) -> Step<A> {
         let reply = match reply {
             Ok(reply) => reply,
             Err(error) => {
@@ -439,12 +417,12 @@ impl Attempts {
                     self.note_failure(error.to_string().into(), timeout, waited());
                 }
                 self.overload = None;
-                return Some(Step::Next);
+                return Step::Next;
             }
         };
 
         self.refused_by = None;
-        Some(match reply {
+        match reply {
             Ok(Reply::Done(answer)) => Step::Done(answer),
             Ok(Reply::NotLeader(leader)) => {
                 self.cause = Some(match &self.longest_timeout {
@@ -473,7 +451,7 @@ impl Attempts {
                 if self.overload.is_some() { Step::Busy } else { Step::Next }
             }
             Ok(Reply::Failed(error)) if error.case() == Some(Case::Unreadable) => {
-                return None;
+                Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
             }
             Ok(Reply::Failed(error)) => Step::Failed(error),
 
@@ -485,7 +463,7 @@ impl Attempts {
                 );
                 Step::Next
             }
-        })
+        }
     }
 
     /// Notes why an attempt has failed. The last attempts get only the rest of the call's time, and

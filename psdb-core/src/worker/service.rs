@@ -290,10 +290,6 @@ impl Core {
                 let response = Box::pin(self.transit(replica, *request, timeout)).await?;
                 Ok(ShardResponse::Transit(Box::new(response)))
             }
-            // No envelope has these.
-            ShardRequest::Owned { .. }
-            | ShardRequest::Bound { .. }
-            | ShardRequest::Stale { .. } => Err(Error::unexpected_response("a client").into()),
         }
     }
 

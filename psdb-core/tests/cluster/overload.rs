@@ -290,7 +290,7 @@ async fn one_read_too_many_is_refused_at_once() {
 fn endless_nesting_is_refused() {
     use psdb_core::Value;
     use psdb_core::codec::frame;
-    use psdb_core::protocol::{ShardRequest, ShardResponse};
+    use psdb_core::protocol::ShardResponse;
 
     /// Repeats the bytes that `wrap` puts before `inner`.
     fn check<T: serde::Serialize + serde::de::DeserializeOwned>(inner: T, wrap: fn(T) -> T) {
@@ -308,10 +308,6 @@ fn endless_nesting_is_refused() {
     }
 
     check(Value::Null, |inner| Value::Array(vec![inner]));
-    check(ShardRequest::ReadIndex, |inner| ShardRequest::Stale {
-        max_age: Duration::ZERO,
-        request: inner.into(),
-    });
     check(ShardResponse::HandedOver, |inner| ShardResponse::Stale {
         age: Duration::ZERO,
         response: inner.into(),

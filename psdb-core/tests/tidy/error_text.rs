@@ -16,10 +16,7 @@ use syn::{BinOp, Expr, ExprField, Ident, Lit, Member, Pat, Path, Token, Type};
 use crate::source::{Breach, Source};
 
 /// The code that reads the errors of earlier releases, which have only their texts.
-const EXEMPT: &[&str] = &[
-    "psdb-core/crates/base/src/types/error/released_texts.rs",
-    "psdb-core/src/protocol/previous/",
-];
+const EXEMPT: &[&str] = &["psdb-core/crates/base/src/types/error/released_texts.rs"];
 
 /// The fields of `Error` that hold a text.
 const TEXT_FIELDS: &[&str] = &["reason", "limit", "what", "message", "action", "path"];

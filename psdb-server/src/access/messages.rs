@@ -284,7 +284,7 @@ impl Access {
                     return Ok(Checked::default());
                 };
                 if set_owner(&mut envelope, &rules, user) {
-                    message.body = envelope.to_frame_like(&message.body);
+                    message.body = envelope.to_frame();
                 }
                 let request = &envelope.request;
                 let database = describe(request, &mut record);

@@ -21,9 +21,9 @@ use psdb::proto::v1;
 use psdb::protocol::{
     AccessChange, AccessRequest, Among, CommitRequest, Condition, ConstraintRequest,
     DocumentChange, Edit, Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat,
-    IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reads,
-    Reply, RequestOwner, Returned, Right, ShardRequest, Stage, Stamp, Target, TransactionRequest,
-    Wanted, Work, WorkerTraits,
+    IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest, Query, Reads, Reply,
+    RequestOwner, Returned, Right, ShardRequest, Stage, Stamp, Target, TransactionRequest, Wanted,
+    Work, WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
@@ -493,8 +493,6 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::Access(AccessRequest::ListWarnings), "cluster"),
         (MasterRequest::Access(AccessRequest::Save), "cluster"),
         (MasterRequest::Access(change), "cluster"),
-        // An owner changes nothing about who may send a request.
-        (MasterRequest::ListProblems.with_owner(RequestOwner::default()), "cluster"),
     ]
 }
 
@@ -502,7 +500,6 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
 fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
     let readers = "read write admin";
     let query = Query::default;
-    let stale = ShardRequest::Stats { database };
     let grouping = GroupQuery {
         filter: None,
         key: "lambda d: 1".into(),
@@ -602,10 +599,6 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::FeedState { database }, readers),
         (ShardRequest::Feed(Box::new(poll)), readers),
         (ShardRequest::ReadIndex, "all"),
-        (
-            ShardRequest::Stale { max_age: Duration::from_secs(9), request: Box::new(stale) },
-            readers,
-        ),
         (ShardRequest::Reconfigure { epoch: Epoch(0), members: BTreeMap::new() }, ""),
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
         (

@@ -24,6 +24,7 @@ use super::options::ClientOptions;
 use super::query_handle::QueryHandle;
 use super::router::Router;
 use crate::env::{Env, Instant};
+use crate::protocol::Framed as _;
 use crate::protocol::ShardEnvelope;
 use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, Result, ShardId};
@@ -96,7 +97,7 @@ impl Router {
             if shards.first().is_none_or(|shard| self.known_leader(*shard).is_none()) {
                 return Answers::new();
             }
-            let request = self.encode(request);
+            let request = request.to_frame();
             if request.len() > MAX_REQUEST_BYTES {
                 return Answers::new();
             }

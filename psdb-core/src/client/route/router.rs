@@ -38,10 +38,9 @@ use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::calls::{self, MasterCall};
-use crate::protocol::previous::requests::Nested;
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Envelope, FormerLayout, Framed, MasterRequest, MasterResponse,
-    Reply, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
+    DatabaseInfo, DatabaseState, Envelope, FormerLayout, Framed as _, MasterRequest,
+    MasterResponse, Reply, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
@@ -240,18 +239,6 @@ impl RouterCore {
         deadline.elapsed_since(self.env.instant())
     }
 
-    /// Encodes a request in a form that all nodes read, as far as this client knows.
-    pub(super) fn encode<R: Nested>(&self, envelope: &Envelope<R>) -> Bytes
-    where
-        Envelope<R>: Framed,
-    {
-        if self.is_known_to_have(GroupId::METADATA, Feature::Envelopes) {
-            envelope.to_frame()
-        } else {
-            envelope.to_nested_frame()
-        }
-    }
-
     /// Sends the masters a request that changes nothing.
     pub(crate) async fn ask_masters<C: MasterCall>(
         &self,
@@ -284,7 +271,7 @@ impl RouterCore {
         deadline: Instant,
         attempts: &mut Attempts,
     ) -> Result<MasterResponse> {
-        let answer = self.ask_masters_with(self.encode(request), deadline, attempts).await;
+        let answer = self.ask_masters_with(request.to_frame(), deadline, attempts).await;
         answer.map_err(|error| attempts.conclude(error))
     }
 
@@ -640,7 +627,7 @@ impl RouterCore {
             let what = format!("shard {shard}");
             let target =
                 Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
-            let body = self.encode(request);
+            let body = request.to_frame();
             let mut attempts = Attempts::default();
             let attempt = attempt_timeout(request);
             let at = std::slice::from_ref(at);
@@ -671,7 +658,7 @@ impl RouterCore {
             let target =
                 Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
             let attempt = attempt_timeout(request);
-            let body = self.encode(request);
+            let body = request.to_frame();
             let mut attempts = Attempts::default();
 
             loop {
@@ -755,7 +742,7 @@ impl RouterCore {
             let what = format!("shard {shard}");
             let group = GroupId::of_shard(shard);
             let target = Target { what: &what, service: Service::Shard, group };
-            let body = self.encode(request);
+            let body = request.to_frame();
             let attempt = attempt_timeout(request);
 
             loop {

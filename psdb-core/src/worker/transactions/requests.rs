@@ -30,7 +30,7 @@ impl Core {
     ) -> Answer<TransactionResponse> {
         let done = |()| TransactionResponse::Done;
         match request {
-            TransactionRequest::Read { seen, .. } => {
+            TransactionRequest::Read { seen } => {
                 Box::pin(self.read_from(place, ReadFrom::Unchanged(seen), None, timeout)).await
             }
 
@@ -88,7 +88,7 @@ impl Core {
                 self.transactions.pinned.unpin((handle, shard));
                 Ok(TransactionResponse::Done)
             }
-            TransactionRequest::At { handle, .. } => {
+            TransactionRequest::At { handle } => {
                 Box::pin(self.read_from(place, ReadFrom::Pinned(handle), None, timeout)).await
             }
         }
