@@ -13,16 +13,13 @@ use super::service::{Answer, Loads, incomplete};
 use super::{Core, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, MigrationMark,
-    check_shard_count,
+    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, check_shard_count,
 };
-use crate::query::index_lambda::may_need_months;
-use crate::query::time_field::TimeUnit;
 use crate::sharding::RingSpec;
 use crate::sharding::default_shards;
 use crate::sorted::SortedMap;
 use crate::types::{
-    Error, Feature, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
+    Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
 };
 
 /// How long the answer to a change of indexes waits until the shards know of it.
@@ -41,29 +38,6 @@ impl Core {
             && OwnDatabase::named(name).is_none()
         {
             validate_database_name(name)?;
-        }
-        if let MasterRequest::Redefine { wanted, .. } = &request
-            && wanted.iter().any(|definition| definition.time_unit() != TimeUnit::default())
-        {
-            self.require(Feature::ExpiryUnits, timeout).await?;
-        }
-        if let MasterRequest::Redefine { wanted, .. }
-        | MasterRequest::CreateDatabase { indexes: wanted, .. } = &request
-            && MigrationMark::among(wanted).is_some()
-        {
-            self.require(Feature::Migration, timeout).await?;
-        }
-        let definitions = match &request {
-            MasterRequest::Redefine { wanted, .. }
-            | MasterRequest::CreateDatabase { indexes: wanted, .. } => wanted.as_slice(),
-            MasterRequest::CreateIndex { index, .. } => std::slice::from_ref(index),
-            _ => &[],
-        };
-        if definitions.iter().flat_map(|it| &it.fields).any(|text| may_need_months(text)) {
-            self.require(Feature::Months, timeout).await?;
-        }
-        if definitions.iter().any(IndexDefinition::needs_search) {
-            self.require(Feature::Search, timeout).await?;
         }
         let (id, command) = self.command_for(metadata, request)?;
         let response = self.propose_once(sender.write(id), &command, timeout).await?;
@@ -90,9 +64,9 @@ impl Core {
         Ok(match request {
             MasterRequest::CreateDatabase { request, name, indexes, shards, deny_full_scan } => {
                 IndexDefinition::check_count(indexes.len())?;
-                // A restore by a client of 0.1.1 would set expiry before it writes the documents.
+                // A constraint and a feed take several steps, each a `Redefine`.
                 if !indexes.iter().all(|it| it.is_listed() || it.migration().is_some()) {
-                    return Err(needs_newer_client());
+                    return Err(needs_redefine());
                 }
                 let indexes =
                     indexes.into_iter().map(IndexDefinition::checked).collect::<Result<_>>()?;
@@ -103,7 +77,7 @@ impl Core {
                 (request, command)
             }
             MasterRequest::CreateIndex { index, .. } if index.is_constraint() => {
-                return Err(needs_newer_client());
+                return Err(needs_redefine());
             }
             MasterRequest::Redefine { request, database, known, wanted } => {
                 check_wanted(&known, &wanted)?;
@@ -186,8 +160,8 @@ fn check_wanted(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> Result
     new.try_for_each(|definition| definition.clone().checked().map(drop))
 }
 
-fn needs_newer_client() -> Error {
-    let reason = "setting this constraint needs a client of release 0.1.2 or later".into();
+fn needs_redefine() -> Error {
+    let reason = "a constraint cannot be set as an index".into();
     Error::InvalidRequest { reason }
 }
 

@@ -21,7 +21,7 @@ use super::service::Answer;
 use crate::metadata::{Command, KeyContent, LockAnswer, LockCommand, Response};
 use crate::protocol::{DatabaseInfo, DatabaseState, MasterRequest, RequestOwner};
 use crate::raft::ScopedId;
-use crate::types::{Error, Feature, RequestId, Result};
+use crate::types::{Error, RequestId, Result};
 
 /// Who sends a request, and what it asks for.
 #[derive(Clone, Copy)]
@@ -66,7 +66,6 @@ impl Core {
     ) -> Answer<Response> {
         let keyed = write
             .content
-            .filter(|_| self.group.supports(Feature::KeyContents))
             .map(|content| Command::Keyed { content, command: Box::new(command.clone()) });
         let proposed = keyed.as_ref().unwrap_or(command);
         let applied = match self.group.state().check_in_time(command) {

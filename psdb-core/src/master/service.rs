@@ -75,7 +75,7 @@ impl Core {
         if let Some(answer) = self.answer_for_recovery(&metadata, &request) {
             return answer;
         }
-        if request.has_request_id() && !self.group.supports(Feature::Base) {
+        if !self.group.supports(Feature::Base) && needs_base(&request) {
             Box::pin(self.require(Feature::Base, timeout)).await?;
             metadata = self.group.state();
         }
@@ -101,12 +101,10 @@ impl Core {
                 self.delete(sender.write(request), &Command::BeginDelete { name }, timeout).await
             }
             MasterRequest::DeleteDatabaseById { request, name, id } => {
-                self.require(Feature::DeletionById, timeout).await?;
                 let command = Command::BeginDeleteById { name, id };
                 self.delete(sender.write(request), &command, timeout).await
             }
             MasterRequest::ReserveKey { request, .. } => {
-                self.require(Feature::KeyContents, timeout).await?;
                 match self
                     .propose_once(sender.write(request), &Command::ReserveKey, timeout)
                     .await?
@@ -148,7 +146,6 @@ impl Core {
 
             // The last backup.
             MasterRequest::NoteBackup { age } => {
-                self.require(Feature::LastBackup, timeout).await?;
                 let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
                 let began_at = Timestamp(self.env.now().0.saturating_sub(millis));
                 self.propose(&Command::NoteBackup { began_at }, timeout).await?;
@@ -496,4 +493,18 @@ pub(super) fn incomplete(error: ProposeError) -> ProposeError {
         error => ("a shard".into(), error.to_string()),
     };
     Error::Unavailable { what, reason, outcome: Outcome::Unknown }.into()
+}
+
+/// Whether a request may write an entry that only the rules of the base level apply correctly, or
+/// is the one without which a client reaches no document.
+fn needs_base(request: &MasterRequest) -> bool {
+    request.has_request_id()
+        || matches!(
+            request,
+            MasterRequest::GetLayouts { .. }
+                | MasterRequest::GrowCluster { .. }
+                | MasterRequest::Reshard { .. }
+                | MasterRequest::AbortResharding { .. }
+                | MasterRequest::NoteBackup { .. }
+        )
 }

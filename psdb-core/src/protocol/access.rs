@@ -552,10 +552,7 @@ impl ShardRequest {
         let to_write = |writes: &Writes| (operation_of_commits(&writes.commits), writes.database);
         match &**request {
             TransactionRequest::Read { seen } => seen.reads.iter().map(to_read).collect(),
-            TransactionRequest::Hold { documents, .. }
-            | TransactionRequest::Queue { documents, .. } => {
-                documents.iter().map(to_read).collect()
-            }
+            TransactionRequest::Queue { documents, .. } => documents.iter().map(to_read).collect(),
             TransactionRequest::Prepare { part, .. } => part
                 .writes
                 .iter()

@@ -195,9 +195,6 @@ calls! {
     Migrate { batch: Box<super::MigrationBatch> } = ShardRequest::Migrate(batch);
         -> () { ShardResponse::DatabaseChanged { .. } => () }
 
-    Hold { holder: u64, documents: Vec<Reads>, time: Duration, drains: bool }
-        = TransactionRequest::Hold { holder, documents, time, drains };
-        -> () { ShardResponse::Transaction(TransactionResponse::Done) => () }
     Queue { holder: u64, documents: Vec<Reads>, time: Duration, drains: bool }
         = TransactionRequest::Queue { holder, documents, time, drains };
         -> bool {

@@ -291,18 +291,6 @@ pub enum TransactionRequest {
         /// The earlier reads.
         seen: Seen,
     },
-    /// As [`TransactionRequest::Queue`], in one request. It goes on without its turn after some
-    /// seconds. For levels below 5.
-    Hold {
-        /// A random number of the caller.
-        holder: u64,
-        /// The documents. Filters do not count.
-        documents: Vec<Reads>,
-        /// For how long.
-        time: Duration,
-        /// Whether to wait for the writes that are under way.
-        drains: bool,
-    },
     /// Ends a hold.
     Release {
         /// Its number.

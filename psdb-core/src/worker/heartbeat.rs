@@ -36,7 +36,6 @@ use crate::sharding::ShardMap;
 use crate::sorted::Gather as _;
 use crate::transport::Service;
 use crate::transport::leader_caller::LeaderCaller;
-use crate::transport::old_nodes::check_masters;
 use crate::types::{Address, Error, Generation, GroupId, Result, ShardId};
 
 /// How often a worker without a map sends a heartbeat.
@@ -286,24 +285,9 @@ impl Heartbeats {
     }
 }
 
-/// Sends heartbeats, unless the masters are too old. Then it ends this worker.
+/// Sends heartbeats until the worker stops.
 pub(super) async fn run(core: Arc<Core>) {
-    let has_joined = core.directory.identity().cluster.is_some();
-    let refuses = async {
-        let checked = check_masters(&core.env, &core.transport, &core.options.masters, has_joined);
-        let Some(Err(refusal)) = core.stop.unless(checked).await else { return false };
-        core.refusal.send_replace(Some(refusal));
-        true
-    };
-    let heartbeats = Heartbeats::new(core.clone()).run();
-
-    // A member does not wait for the answers. A new worker has to: its first heartbeat would leave
-    // a dead worker in a cluster that it refuses.
-    if has_joined {
-        tokio::join!(biased; heartbeats, refuses);
-    } else if !refuses.await {
-        heartbeats.await;
-    }
+    Heartbeats::new(core).run().await;
 }
 
 impl Core {

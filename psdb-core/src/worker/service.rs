@@ -283,7 +283,6 @@ impl Core {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
             ShardRequest::Migrate(batch) => {
-                Box::pin(replica.require(Feature::Migration, timeout)).await?;
                 database_changed(replica, &Command::Migrate(batch), timeout).await
             }
             ShardRequest::Transit(request) => {
@@ -456,7 +455,8 @@ fn ask_again(shard: ShardId, request: Option<ShardEnvelope>, damage: Error) -> E
     Error::Unavailable { what, reason: damage.to_string(), outcome }
 }
 
-/// Whether a request may write an entry that only the rules of the base level apply correctly.
+/// Whether a request may write an entry that only the rules of the base level apply correctly. A
+/// read needs no level: it returns the same at each.
 fn needs_base(request: &ShardRequest) -> bool {
     request.written_database().is_some()
         || matches!(
@@ -464,6 +464,8 @@ fn needs_base(request: &ShardRequest) -> bool {
             ShardRequest::OpenDatabase { .. }
                 | ShardRequest::EnsureIndexes { .. }
                 | ShardRequest::Transaction(_)
+                | ShardRequest::Transit(_)
+                | ShardRequest::Migrate(_)
         )
 }
 

@@ -128,7 +128,6 @@ impl Survivor {
         match answer.await {
             Ok(MasterResponse::RecoveryDecided(decision)) => Ok(*decision),
             Ok(_) => Err(Error::unexpected_response(what)),
-            // Masters of release 0.1.2 cannot read the request.
             Err(error @ Error::InvalidRequest { .. }) => {
                 Ok(RecoveryDecision::Refused(error.to_string()))
             }

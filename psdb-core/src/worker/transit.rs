@@ -10,7 +10,6 @@ use crate::env::Instant;
 use crate::protocol::{TransitRequest, TransitResponse};
 use crate::raft::Group;
 use crate::shard::{Command, Shard};
-use crate::types::Feature;
 
 /// How often a request that a fence holds up looks whether that has ended.
 const FENCE_INTERVAL: Duration = Duration::from_millis(5);
@@ -24,7 +23,6 @@ impl Core {
     ) -> Answer<TransitResponse> {
         Ok(match request {
             TransitRequest::Step(step) => {
-                replica.require(Feature::Resharding, timeout).await?;
                 database_changed(replica, &Command::Transit(Box::new(step)), timeout).await?;
                 TransitResponse::Done
             }

@@ -4,14 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use psdb_core::codec::frame;
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::protocol::{
-    AccessChange, Hidden, MasterRequest, MasterResponse, Reply, Right, ShardRequest,
-};
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
-use psdb_core::{Address, Client, ClientOptions, Cluster, Document, Error};
+use psdb_core::protocol::{AccessChange, Hidden, Right};
+use psdb_core::transport::Transport;
+use psdb_core::{Address, Client, ClientOptions, Cluster, Document};
 use serde_json::json;
 
 use crate::three_and_three;
@@ -58,35 +54,6 @@ async fn a_new_embedded_database_has_all_features_at_once() {
     use_every_feature(&Cluster::open_in(env, "/data").await.expect("opens")).await;
 }
 
-/// A network on which the nodes with the numbers 1 and 2 answer as releases 0.1.0 and 0.1.1 do.
-#[derive(Debug)]
-struct Mixed(Arc<dyn Transport>);
-
-impl Transport for Mixed {
-    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        let (role, number) = to.as_str().split_once('-').expect("the name of a node");
-        let is_unknown = match message.service {
-            Service::Master => match frame::decode(&message.body) {
-                Ok(MasterRequest::GetRelease) => number != "3",
-                Ok(MasterRequest::ListProblems) => number == "1",
-                _ => false,
-            },
-            _ => {
-                let request = frame::decode(&message.body);
-                number == "1" && matches!(request, Ok(ShardRequest::IndexBefore { .. }))
-            }
-        };
-        if !is_unknown {
-            return self.0.call(to, message);
-        }
-        let reply = match (role, message.service) {
-            ("worker", Service::Master) => Reply::<()>::NotLeader(None),
-            _ => Reply::Failed(Error::InvalidRequest { reason: "it does not decode".into() }),
-        };
-        Box::pin(async move { Ok(frame::encode(&reply)) })
-    }
-}
-
 /// The releases of the masters and then of the workers.
 async fn releases(client: &Client) -> Vec<String> {
     let releases = client.releases().await.expect("a master leads").into_values();
@@ -97,9 +64,6 @@ async fn releases(client: &Client) -> Vec<String> {
 async fn each_node_has_its_true_release_or_none() {
     let cluster = three_and_three(1_026).start().await.expect("starts");
     assert_eq!(releases(&cluster.client()).await, [RELEASE; 6]);
-
-    let mixed = client_through(&cluster, Arc::new(Mixed(cluster.transport("client-of-all"))));
-    assert_eq!(releases(&mixed).await, ["0.1.0", "0.1.1", RELEASE, "0.1.0", "0.1.1", RELEASE]);
 
     // Another worker answers at the address of one that is down.
     cluster.crash("master-2").await.expect("crashes");
@@ -112,43 +76,9 @@ async fn each_node_has_its_true_release_or_none() {
     .await;
 }
 
-/// A network on which the masters have not reached the base level.
-#[derive(Debug)]
-struct BelowBase(Arc<dyn Transport>);
-
-impl Transport for BelowBase {
-    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        if message.service == Service::Master
-            && frame::decode(&message.body) == Ok(MasterRequest::GetLevel)
-        {
-            return Box::pin(async { Ok(frame::encode(&Reply::Done(MasterResponse::Level(5)))) });
-        }
-        self.0.call(to, message)
-    }
-}
-
 fn client_through(cluster: &Cluster, transport: Arc<dyn Transport>) -> Client {
     let masters = ["master-1", "master-2", "master-3"].map(Address::from).into();
     Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())
-}
-
-/// The rules of an earlier level would let some writes through. An operator still sees the cluster.
-#[tokio::test(start_paused = true)]
-async fn no_document_is_read_or_written_before_the_masters_have_the_base_level() {
-    let cluster = three_and_three(1_027).start().await.expect("starts");
-    cluster.client().create_database("events").await.expect("creates");
-    let client = client_through(&cluster, Arc::new(BelowBase(cluster.transport("early"))));
-
-    let events = client.database("events");
-    for result in [
-        events.count("lambda d: True").await.map(drop),
-        events.stale_ok(Duration::from_mins(1)).count(Some("lambda d: True")).await.map(drop),
-        events.insert_json("{}").await.map(drop),
-    ] {
-        let Err(Error::NotReady { reason, .. }) = result else { panic!("{result:?}") };
-        assert!(reason.contains("stop all nodes"), "{reason}");
-    }
-    assert_eq!(releases(&client).await, [RELEASE; 6]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -73,13 +73,8 @@ impl Client {
                 {
                     return Ok(done);
                 }
-                // Another worker has the address now.
-                Some(Reply::Done(_)) => break,
-                Some(Reply::NotLeader(_) | Reply::Failed(Error::InvalidRequest { .. })) => {
-                    let reason =
-                        "it has an earlier release; the upgraded workers are compacted".to_owned();
-                    return Err(Error::NotReady { what, reason });
-                }
+                // Another node has the address now.
+                Some(Reply::Done(_) | Reply::NotLeader(_)) => break,
                 // All workers can have the same path.
                 Some(Reply::Failed(Error::Corrupt { path, offset, reason })) => {
                     let reason = format!("{reason} (on worker '{}')", worker.name);

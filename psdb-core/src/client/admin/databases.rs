@@ -18,8 +18,7 @@ use crate::protocol::{
 use crate::sorted::SortedMap;
 use crate::transport::leader_caller::Attempts;
 use crate::types::{
-    Address, DatabaseId, Error, Feature, GroupId, RequestId, Result, ShardId,
-    validate_database_name,
+    Address, DatabaseId, Error, RequestId, Result, ShardId, validate_database_name,
 };
 
 /// A database and what it holds.
@@ -238,7 +237,7 @@ impl Client {
     }
 
     /// Returns the sizes of databases, with one request to each shard. `None` for a database that
-    /// has to be asked alone: it is changing, or a leader of release 0.1.2 has a part of it.
+    /// has to be asked alone: it is changing.
     async fn sizes_of(&self, infos: &[DatabaseInfo]) -> Result<Vec<Option<ShardStats>>> {
         let is_ready = |info: &DatabaseInfo| info.state == DatabaseState::Ready;
         let mut sizes: Vec<_> =
@@ -258,10 +257,8 @@ impl Client {
         for (answer, places) in join_all(asked).await.into_iter().zip(places.values()) {
             let mut parts = match answer {
                 Ok(parts) => parts.into_iter(),
-                // The leader is older, or a database was deleted, and its permission with it.
-                Err(Error::NotReady { .. } | Error::PermissionDenied { .. }) => {
-                    Vec::new().into_iter()
-                }
+                // A database was deleted, and its permission with it.
+                Err(Error::PermissionDenied { .. }) => Vec::new().into_iter(),
                 Err(error) => return Err(error),
             };
             for place in places {
@@ -308,18 +305,8 @@ impl Client {
     ///
     /// [`Error::DatabaseNotFound`] if it is deleted already.
     pub(crate) async fn delete_by_id(&self, name: &str, id: DatabaseId) -> Result<()> {
-        let deadline = self.router.deadline(self.timeout);
-        if self.router.supports(GroupId::METADATA, Feature::DeletionById, deadline).await? {
-            let request =
-                |request| calls::DeleteDatabaseById { request, name: name.to_owned(), id };
-            return self.send_deletion(name, request).await;
-        }
-
-        // Masters of release 0.1.2 delete only by name.
-        if self.get_database(name).await?.id != id {
-            return Err(Error::DatabaseNotFound { name: name.into() });
-        }
-        self.delete_database(name).await
+        let request = |request| calls::DeleteDatabaseById { request, name: name.to_owned(), id };
+        self.send_deletion(name, request).await
     }
 
     async fn send_deletion<C: MasterCall<Response = ()>>(

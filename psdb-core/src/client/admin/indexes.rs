@@ -20,7 +20,7 @@ use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, shard_calls};
 use crate::query::search::{Language, SearchKind};
 use crate::query::{Lambda, Predicate, index_lambda};
-use crate::types::{Error, Feature, FieldPath, IndexName, Outcome, Result};
+use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -183,11 +183,6 @@ impl CreateIndex {
                 return Err(Error::InvalidRequest { reason });
             }
         };
-        if index.needs_search() {
-            // Older masters would refuse it for another reason.
-            let router = self.database.router();
-            router.require(Feature::Search, router.deadline(self.database.timeout())).await?;
-        }
         let name = index.name.clone();
         let database = self.database.name().to_owned();
 

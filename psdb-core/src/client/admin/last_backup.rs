@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::client::Client;
 use crate::protocol::calls;
-use crate::types::{Feature, GroupId, Result};
+use crate::types::Result;
 
 /// How long a complete backup waits for the masters.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,29 +15,13 @@ impl Client {
     /// Notes a backup that began `age` ago. The backup is good also if this fails.
     pub(crate) async fn note_backup(&self, age: Duration) {
         let client = self.with_timeout(self.timeout.min(NOTE_TIMEOUT));
-        let noting = async {
-            if client.remembers_backups().await? {
-                client.order(calls::NoteBackup { age }).await
-            } else {
-                Ok(())
-            }
-        };
-        if let Err(error) = noting.await {
+        if let Err(error) = client.order(calls::NoteBackup { age }).await {
             tracing::warn!(%error, "the backup is complete, but `status` does not show it");
         }
     }
 
     /// How long ago the newest complete backup began.
     pub(super) async fn backup_age(&self) -> Result<Option<Duration>> {
-        if self.remembers_backups().await? {
-            self.ask(calls::GetBackupAge {}).await
-        } else {
-            Ok(None)
-        }
-    }
-
-    async fn remembers_backups(&self) -> Result<bool> {
-        let deadline = self.router.deadline(self.timeout);
-        self.router.supports(GroupId::METADATA, Feature::LastBackup, deadline).await
+        self.ask(calls::GetBackupAge {}).await
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::client::{Client, Database};
 use crate::protocol::{Resharding, calls, check_shard_count};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, GroupId, Result};
+use crate::types::{Error, Result};
 
 /// The first and the longest pause between two questions for the progress.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -28,7 +28,6 @@ impl Client {
     /// [`Limits::SHARDS`](crate::Limits::SHARDS), and in an embedded database.
     /// [`Error::Unavailable`] while a shard has no leader; the masters may then finish it later.
     pub async fn grow_cluster(&self, shards: u32) -> Result<()> {
-        self.router.require(Feature::Resharding, self.router.deadline(self.timeout)).await?;
         self.order(calls::GrowCluster { shards }).await
     }
 }
@@ -131,10 +130,6 @@ impl Database {
             self.check_alone("resharding")?;
             let (client, name) = (self.client(), self.name().to_owned());
             let id = client.get_database(&name).await?.id;
-            client
-                .router
-                .require(Feature::Resharding, client.router.deadline(self.timeout()))
-                .await?;
             client.order(calls::Reshard { name, id, shards }).await
         })
     }
@@ -170,11 +165,7 @@ impl Database {
     fn resharding_untyped(self) -> BoxFuture<'static, Result<Resharding>> {
         Box::pin(async move {
             self.check_name()?;
-            let (client, name) = (self.client(), self.name().to_owned());
-            if self.can_be_resharded().await? {
-                return client.ask(calls::GetResharding { name }).await;
-            }
-            Ok(Resharding::Idle { shards: client.get_database(&name).await?.shards.len() as u32 })
+            self.client().ask(calls::GetResharding { name: self.name().to_owned() }).await
         })
     }
 
@@ -183,11 +174,7 @@ impl Database {
         Box::pin(async move {
             self.check_name()?;
             self.check_alone("resharding")?;
-            if self.can_be_resharded().await? {
-                self.client()
-                    .order(calls::AbortResharding { name: self.name().to_owned() })
-                    .await?;
-            }
+            self.client().order(calls::AbortResharding { name: self.name().to_owned() }).await?;
             self.resharding_untyped().await
         })
     }
@@ -208,10 +195,5 @@ impl Database {
                 + entries.sum::<u64>() * ENTRY_BYTES
                 + size.documents * unique * CLAIM_BYTES)
         })
-    }
-
-    async fn can_be_resharded(&self) -> Result<bool> {
-        let deadline = self.router().deadline(self.timeout());
-        self.router().supports(GroupId::METADATA, Feature::Resharding, deadline).await
     }
 }

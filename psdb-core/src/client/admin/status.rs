@@ -54,7 +54,7 @@ pub struct ClusterStatus {
     /// The cluster works, but a port is open, a certificate expires soon, or a constraint is not
     /// ready.
     pub warnings: Vec<Problem>,
-    /// The disk space of each node that answers, by name. Nodes of release 0.1.2 do not report it.
+    /// The disk space of each node that answers, by name.
     pub disks: Vec<NodeDisk>,
     /// How long ago the newest complete backup began; `None` if the cluster knows of none.
     pub backup_age: Option<Duration>,
@@ -352,7 +352,6 @@ impl Client {
         let (answers, check) = match reply.await {
             Some(Reply::Done(MasterResponse::Checked(check))) => (true, Some(*check)),
             Some(Reply::Failed(error)) if error.is_retryable() => (false, None),
-            // Release 0.1.2 cannot read the request.
             reply => (reply.is_some(), None),
         };
         // The masters know a master by its number until it has introduced itself.

@@ -126,7 +126,6 @@ impl Feed {
                 let env = source.database.router().env();
                 env.sleep(MAX_RESTART_PAUSE.mul_f64(env.random_unit())).await;
             }
-            let counted = source.with_bounded_pages(counted).await;
             // When memory is short, the pages of all shards may never be there at once.
             let merge = Merge::new(source, &shards, (token, &counted), !has_lost_pages);
             stream::unfold(Box::new(merge), |mut merge| async move {

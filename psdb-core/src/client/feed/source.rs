@@ -18,9 +18,7 @@ use crate::protocol::{
 };
 use crate::query::{BoundPrograms, Meter, Purpose, Skipped};
 use crate::sorted::{SortedMap, SortedSet};
-use crate::types::{
-    DatabaseId, DocumentId, Error, Feature, GroupId, Outcome, Result, ShardId, Timestamp,
-};
+use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId, Timestamp};
 
 /// The pause before another consistent snapshot, while only some shards have done a clearing.
 const CLEARING_PAUSE: Duration = Duration::from_millis(50);
@@ -197,22 +195,6 @@ impl Source {
     pub(super) async fn reserve(&self, bytes: usize) -> Result<Reservation> {
         let router = self.database.router();
         router.reader_memory.reserve(router.env(), bytes, self.database.timeout()).await
-    }
-
-    /// Leaves out the shards that cannot end a page at a record, because they have older nodes.
-    pub(super) async fn with_bounded_pages(
-        &self,
-        places: Vec<(ShardId, Stamp)>,
-    ) -> Vec<(ShardId, Stamp)> {
-        let router = self.database.router();
-        let deadline = router.deadline(self.database.timeout());
-        let mut kept = Vec::new();
-        for place in places {
-            let group = GroupId::of_shard(place.0);
-            let has_it = router.supports(group, Feature::BoundedFeedPages, deadline).await;
-            kept.extend(has_it.unwrap_or(false).then_some(place));
-        }
-        kept
     }
 
     /// Does a part of a reader's start, in turn with those of other readers.

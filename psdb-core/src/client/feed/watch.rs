@@ -15,7 +15,7 @@ use crate::client::route::reader_memory::Reservation;
 use crate::client::{Database, Snapshot};
 use crate::protocol::{ReadFilter, SNAPSHOT_PAGE_BYTES, Stamp, Wanted, shard_calls};
 use crate::query::{Arguments, Lambda, Purpose};
-use crate::types::{Error, Feature, GroupId, Result, ShardId, Timestamp};
+use crate::types::{Error, Result, ShardId, Timestamp};
 
 /// A feed about to be followed; await it.
 #[must_use = "a feed begins when this is awaited"]
@@ -135,8 +135,7 @@ impl Watch {
         let now = resumed.as_ref().and_then(|token| token.now);
         let now = now.unwrap_or_else(|| self.database.router().env().now());
         let wanted = self.compile(now)?;
-        let keeps_now = self.keeps_now(&wanted).await?;
-        let now = keeps_now.then_some(now);
+        let now = self.keeps_now(&wanted).then_some(now);
         match resumed {
             Some(token) => self.resume(Token { now: token.now.or(now), ..token }, &wanted).await,
             None => self.begin(wanted, now).await,
@@ -153,15 +152,10 @@ impl Watch {
         Ok(Wanted::Matching(ReadFilter { text, bindings, strict: self.is_strict }))
     }
 
-    /// Whether its tokens get the value of `now`. An older node could not read them.
-    async fn keeps_now(&self, wanted: &Wanted) -> Result<bool> {
+    /// Whether its tokens get the value of `now`.
+    fn keeps_now(&self, wanted: &Wanted) -> bool {
         let uses_now = matches!(wanted, Wanted::Matching(filter) if filter.bindings.uses_now());
-        if !uses_now || !(self.is_live || matches!(self.start, Start::Snapshot)) {
-            return Ok(false);
-        }
-        let router = self.database.router();
-        let deadline = router.deadline(self.database.timeout());
-        router.supports(GroupId::METADATA, Feature::TokensWithNow, deadline).await
+        uses_now && (self.is_live || matches!(self.start, Start::Snapshot))
     }
 
     async fn begin(&self, wanted: Wanted, now: Option<Timestamp>) -> Result<Feed> {

@@ -37,7 +37,7 @@ use crate::protocol::{
     check_shard_count,
 };
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, Outcome, Result};
+use crate::types::{Error, Outcome, Result};
 use mark::{Marked, set_mark};
 use mirror::{Mirror, check_is_copy};
 
@@ -251,7 +251,6 @@ impl Migration {
             client.scope.check_alone("a migration")?;
             let deadline = client.router.deadline(client.timeout);
             *number = cluster_number(&client.router.page_key(deadline).await?);
-            client.router.require(Feature::Migration, deadline).await?;
         }
         if numbers[0] == numbers[1] {
             let reason = "the source and the target of a migration are the same cluster".into();

@@ -20,7 +20,7 @@ use crate::query::pipeline::{
     Action, Compiled, End, Label, PipelineSpec, Plan, Planned, Report, Step, Surroundings,
 };
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, Result, Value};
+use crate::types::{Error, Result, Value};
 
 /// A pipeline with the database that it begins with.
 #[derive(Clone)]
@@ -164,7 +164,6 @@ impl Reader {
         Box::pin(async move {
             let router = self.database.router();
             let deadline = || router.deadline(self.database.timeout());
-            plan.asks_for_fields = router.seems_to_have(Feature::NamedFields).await;
 
             let filter = plan.steps.front().and_then(|(_, step)| step.filter());
             // How many bytes may still be sent; `None` once the steps run in the client.
@@ -177,9 +176,6 @@ impl Reader {
                         continue;
                     }
                     Planned::Action(_) => continue,
-                    Planned::End(End::Window(_)) if room.is_some() => {
-                        router.require(Feature::Windows, deadline()).await?;
-                    }
                     Planned::Union(branch) => {
                         let other = self.sibling(&branch.database);
                         // A wrong name must not be found after the first results.

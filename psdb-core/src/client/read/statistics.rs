@@ -10,7 +10,7 @@ use crate::client::route::query_handle::QueryHandle;
 use crate::protocol::shard_calls;
 use crate::query::search::{ScoredWords, TextCounts};
 use crate::transport::BoxFuture;
-use crate::types::{Feature, PlantedBug, Result, Value, is_planted};
+use crate::types::{PlantedBug, Result, Value, is_planted};
 
 impl Database {
     /// The weights of these scores, for [`crate::query::Parameters::set_statistics`].
@@ -25,8 +25,6 @@ impl Database {
                 return Ok(Value::Null);
             }
             let router = self.router();
-            router.require(Feature::Search, router.deadline(self.timeout())).await?;
-
             let handle = QueryHandle::new(router.clone(), self.timeout());
             let asked = self.ask_all(max_age, Some(&handle), |info| shard_calls::CountWords {
                 database: info.id,

@@ -9,7 +9,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::router::RouterCore;
-use crate::types::{Address, Feature, GroupId, ShardId};
+use crate::types::{Address, GroupId, ShardId};
 
 /// How many lookups ask the leaders for each shard that a majority has not confirmed. That shard
 /// has cost about as much as a lookup.
@@ -24,9 +24,7 @@ impl RouterCore {
     pub(super) fn majority_of(&self, shards: &[ShardId]) -> Option<Vec<Address>> {
         let count_down = |left: usize| left.checked_sub(1);
         let pause = &self.majority_pause.0;
-        if pause.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down).is_ok()
-            || !self.is_known_to_have(GroupId::METADATA, Feature::ReplicaLookups)
-        {
+        if pause.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down).is_ok() {
             return None;
         }
 

@@ -4,9 +4,9 @@
 
 pub(super) mod combiner;
 mod fast_path;
-pub(super) mod features;
 pub(super) mod feed_poll;
 pub(super) mod idempotency;
+pub(super) mod levels;
 pub(super) mod long_poll;
 pub(super) mod lookup;
 mod lookup_round;

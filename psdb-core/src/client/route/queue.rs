@@ -8,8 +8,8 @@
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::protocol::Reads;
-use crate::protocol::shard_calls::{Hold, Queue};
-use crate::types::{Feature, GroupId, Result, ShardId};
+use crate::protocol::shard_calls::Queue;
+use crate::types::{Result, ShardId};
 
 impl RouterCore {
     /// Waits until other writers leave some documents to the caller, but for at most half of its
@@ -21,10 +21,6 @@ impl RouterCore {
         deadline: Instant,
     ) -> Result<()> {
         let Queue { holder, documents, time, drains } = wanted;
-        if !self.supports(GroupId::of_shard(shard), Feature::PolledQueues, deadline).await? {
-            let documents = documents.iter().map(Reads::by_ids).collect();
-            return self.ask_shard(shard, Hold { holder, documents, time, drains }, deadline).await;
-        }
 
         let end_of_wait = self.deadline(self.time_left(deadline) / 2);
         loop {

@@ -20,7 +20,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::features::Levels;
 use super::feed_poll::SharedPolls;
 use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
@@ -39,15 +38,15 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Envelope, FormerLayout, Framed as _, MasterRequest,
-    MasterResponse, Reply, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
+    DatabaseInfo, DatabaseState, Envelope, Framed as _, MasterRequest, MasterResponse, Reply,
+    RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{
-    Address, Case, DatabaseId, Error, Feature, GroupId, Outcome, PlantedBug, RequestId, Result,
-    ShardId, is_planted,
+    Address, Case, DatabaseId, Error, GroupId, Outcome, PlantedBug, RequestId, Result, ShardId,
+    is_planted,
 };
 
 /// How old a copy of a database's settings may be when a query uses it.
@@ -79,7 +78,6 @@ pub(crate) struct RouterCore {
     pub(super) cache: MapCache,
     pub(super) majority_pause: MajorityPause,
     pub(super) session: Session,
-    pub(super) levels: Levels,
     /// How many shards the cluster had at first.
     first_shards: std::sync::OnceLock<u32>,
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
@@ -180,7 +178,6 @@ impl RouterCore {
             cache: MapCache::default(),
             majority_pause: MajorityPause::default(),
             session,
-            levels: Levels::default(),
             first_shards: std::sync::OnceLock::new(),
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
@@ -379,7 +376,6 @@ impl RouterCore {
     ) -> BoxFuture<'a, Result<MasterResponse>> {
         Box::pin(async move {
             let mut attempts = attempts_before(idempotency_key);
-            self.require_base_for_change(deadline).await.map_err(|error| attempts.unsent(error))?;
             let mut id = self.masters_write_id(idempotency_key);
             let mut is_renewed = false;
             loop {
@@ -424,9 +420,9 @@ impl RouterCore {
     ) -> BoxFuture<'a, Result<Arc<Route>>> {
         Box::pin(async move {
             loop {
-                let (info, former) = self.fetch_layouts(name, deadline).await?;
+                let request = calls::GetLayouts { name: name.to_owned() };
+                let (info, former) = self.ask_masters(request, deadline).await?;
                 if info.state != DatabaseState::Creating {
-                    self.require_base(deadline).await?;
                     return Ok(self.cache.put_route(info, former, self.env.instant()));
                 }
                 if self.time_left(deadline) <= CREATING_CHECK_INTERVAL {
@@ -439,24 +435,6 @@ impl RouterCore {
                 self.env.sleep(CREATING_CHECK_INTERVAL).await;
             }
         })
-    }
-
-    /// A database with its former layouts.
-    async fn fetch_layouts(
-        &self,
-        name: &str,
-        deadline: Instant,
-    ) -> Result<(DatabaseInfo, Vec<FormerLayout>)> {
-        let (group, name) = (GroupId::METADATA, name.to_owned());
-        if !self.is_known_to_have(group, Feature::Resharding) {
-            // The level is asked for afterwards, so that no resharding can come in between.
-            let info =
-                self.ask_masters(calls::GetDatabase { name: name.clone() }, deadline).await?;
-            if !self.supports(group, Feature::Resharding, deadline).await? {
-                return Ok((info, Vec::new()));
-            }
-        }
-        self.ask_masters(calls::GetLayouts { name }, deadline).await
     }
 
     /// The route to a database for a query: its settings are at most [`MAX_ROUTE_AGE`] old, if the
@@ -526,9 +504,6 @@ impl RouterCore {
             if !masters.is_empty() {
                 *self.masters.lock() = masters;
             }
-            // A new map may follow an upgrade. Until the level is known, all nodes can read what
-            // this client sends.
-            let _unknown = self.supports(GroupId::METADATA, Feature::Envelopes, deadline).await;
             // A transaction with a key should not need the masters later. Embedded, it never does.
             if self.finishes().is_none() {
                 let _asked_later = self.learn_first_shards(deadline).await;
@@ -553,15 +528,12 @@ impl RouterCore {
     }
 
     async fn learn_first_shards(&self, deadline: Instant) -> Result<()> {
-        let mut count = self.cache.shard_count();
-        if count == 0 || self.first_shards.get().is_some() {
+        if self.cache.shard_count() == 0 || self.first_shards.get().is_some() {
             return Ok(());
         }
-        if self.supports(GroupId::METADATA, Feature::Resharding, deadline).await? {
-            let request = MasterRequest::from(calls::GetFirstShards {}).to_frame();
-            let answer = self.call_masters(request, deadline, &mut Attempts::default()).await?;
-            count = calls::GetFirstShards::response(answer)?;
-        }
+        let request = MasterRequest::from(calls::GetFirstShards {}).to_frame();
+        let answer = self.call_masters(request, deadline, &mut Attempts::default()).await?;
+        let count = calls::GetFirstShards::response(answer)?;
         self.first_shards.get_or_init(|| count);
         Ok(())
     }

@@ -12,7 +12,7 @@ use crate::client::route::router::RouterCore;
 use crate::env::Instant;
 use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, GroupId, LogIndex, Result, ShardId};
+use crate::types::{Error, LogIndex, Result, ShardId};
 
 /// For how long an outcome is certain to be known.
 const KNOWN_FOR: Duration = Duration::from_hours(1);
@@ -80,9 +80,6 @@ impl Name {
             return Ok(());
         }
         let home = self.home(router, deadline).await?;
-        if !router.supports(GroupId::of_shard(home), Feature::DatabaseReceipts, deadline).await? {
-            return Ok(());
-        }
         let has_forgotten = router.ask_shard(home, shard_calls::HasForgotten {}, deadline).await?;
         if has_forgotten { Err(forgotten_by(home)) } else { Ok(()) }
     }

@@ -24,7 +24,7 @@ use crate::query::PendingDocuments;
 use crate::sorted::SortedMap;
 use crate::transport::{BoxFuture, Found, SmallRead};
 use crate::types::{
-    DatabaseId, DocumentId, Error, Feature, LogIndex, PlantedBug, Result, ShardId, is_planted,
+    DatabaseId, DocumentId, Error, LogIndex, PlantedBug, Result, ShardId, is_planted,
 };
 
 /// The ids that one shard is asked for.
@@ -233,11 +233,6 @@ impl Transaction {
     ) -> Result<Option<ShardAnswer>> {
         let (router, deadline) = (self.router(), self.next_deadline());
         let reads = request.as_ref().and_then(Reads::of_request);
-        // Every replica runs the filters at the commit, so all have to know them.
-        let mut filters = reads.iter().flat_map(|reads| &reads.filters);
-        if filters.any(|filter| filter.bindings.filter_searches(&filter.text)) {
-            Box::pin(router.require(Feature::Search, deadline)).await?;
-        }
         let seen = self.0.state.lock().seen.get(&shard).cloned().unwrap_or_default();
         let (checked, from) = (seen.since, ReadFrom::Unchanged(seen));
         let request = match request {

@@ -21,7 +21,7 @@ use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
 use crate::query::{Arguments, Bindings, is_operator_or_path};
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
+use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
 impl Patch {
     /// The patch as the leader of a shard needs it. `id` is the document's id, if it is known.
@@ -266,10 +266,6 @@ impl WriteOne {
                 [None, None, change.edit.lambda_mut()],
                 router.env().now(),
             )?;
-            if required.is_missing {
-                let deadline = router.deadline(database.timeout());
-                router.require(Feature::MissingDocuments, deadline).await?;
-            }
             let conditions = &required.conditions(&id);
             let changed = database.change_by_id(&id, (&change, &bindings), conditions).await?;
             Ok((database, changed))

@@ -11,7 +11,7 @@ use super::placements::Answers;
 use crate::master::Core;
 use crate::metadata::{Command, DatabaseRecord, Metadata, Resumption};
 use crate::protocol::{DatabaseState, LEFT_VERSION, MasterRequest, MasterResponse, ShardRecovery};
-use crate::types::{Feature, ShardId};
+use crate::types::ShardId;
 
 impl Core {
     /// The command that ends the recovery of this master, or what it waits for.
@@ -23,7 +23,7 @@ impl Core {
         let metadata = self.group.state();
         let is_unknown = |id: &_| metadata.database_by_id(*id).is_none();
         let mut sources = BTreeMap::new();
-        if self.group.supports(Feature::Resharding) && found.databases.keys().any(is_unknown) {
+        if found.databases.keys().any(is_unknown) {
             for worker in followers.values().filter(|it| !it.led.is_empty()) {
                 let (name, at) = (&worker.heartbeat.name, &worker.heartbeat.address);
                 let Some(Ok(MasterResponse::Sources(known))) =

@@ -59,11 +59,7 @@ impl Core {
         request: &ShardRecovery,
         timeout: Duration,
     ) -> Answer<RecoveryDecision> {
-        if !self.group.supports(Feature::ShardRecovery) {
-            let reason = "the upgrade to this release is not finished; `psdb export --offline` \
-                          reads the documents";
-            return Ok(RecoveryDecision::Refused(reason.into()));
-        }
+        self.require(Feature::Base, timeout).await?;
         let survivor = NodeId::from_name(&request.worker.name);
         let lost: BTreeSet<NodeId> = request.lost.iter().map(|it| NodeId::from_name(it)).gather();
         self.group.state().check_not_lost(&request.worker.name)?;

@@ -20,7 +20,7 @@ use super::service::{Answer, find_database};
 use crate::metadata::{Command, Metadata};
 use crate::protocol::{DatabaseInfo, FormerLayout, MasterResponse, Resharding};
 use crate::sharding::RingSpec;
-use crate::types::{DatabaseId, Error, Feature, Limits, Outcome, Result};
+use crate::types::{DatabaseId, Error, Limits, Outcome, Result};
 
 pub(super) use copy::DocumentCopy;
 
@@ -30,7 +30,6 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 impl Core {
     /// Gives the cluster `shards` shards. Fails with a retryable error until all are announced.
     pub(super) async fn grow(&self, shards: u32, timeout: Duration) -> Answer<()> {
-        self.require(Feature::Resharding, timeout).await?;
         let metadata = self.group.state();
         let present = metadata.all_shards();
         let refusal = if shards < present {
@@ -61,7 +60,6 @@ impl Core {
         shards: u32,
         timeout: Duration,
     ) -> Answer<()> {
-        self.require(Feature::Resharding, timeout).await?;
         let metadata = self.group.state();
         let database = find_database(&metadata, name)?;
         if database.id != source {

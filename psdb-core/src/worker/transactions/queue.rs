@@ -13,7 +13,7 @@ use crate::raft::Group;
 use crate::shard::{Shard, ShardView};
 use crate::types::ShardId;
 use crate::worker::service::Answer;
-use crate::worker::wait_queues::{MAX_WAIT, Standing, drain};
+use crate::worker::wait_queues::{Standing, drain};
 
 /// How long one request waits for its turn.
 const POLL_TIME: Duration = Duration::from_millis(250);
@@ -26,15 +26,13 @@ pub(super) struct Wanted {
     pub(super) documents: Vec<Reads>,
     pub(super) time: Duration,
     pub(super) drains: bool,
-    /// Whether it can be told to ask again. Otherwise it goes on without its turn in the end.
-    pub(super) asks_again: bool,
 }
 
 impl Transactions {
     pub(super) async fn queue(
         &self,
         place @ (shard, replica): (ShardId, &Group<Shard>),
-        Wanted { holder, documents, time, drains, asks_again }: Wanted,
+        Wanted { holder, documents, time, drains }: Wanted,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {
         check_reads(&documents)?;
@@ -43,7 +41,7 @@ impl Transactions {
         }
 
         let (env, client) = (&self.env, (shard, holder));
-        let patience = if asks_again { POLL_TIME } else { MAX_WAIT }.min(timeout / 2);
+        let patience = POLL_TIME.min(timeout / 2);
         let end_of_wait = env.instant() + patience;
         self.wait_queues.enter(env, client, &documents, end_of_wait + GRACE);
         loop {
@@ -54,8 +52,8 @@ impl Transactions {
                 Standing::Behind(mut advanced) if !left.is_zero() => {
                     let _or_ended = env.timeout(left, advanced.changed()).await;
                 }
-                Standing::Behind(_) if asks_again => return Ok(TransactionResponse::Queued),
-                Standing::First | Standing::Behind(_) => break,
+                Standing::Behind(_) => return Ok(TransactionResponse::Queued),
+                Standing::First => break,
             }
         }
 

@@ -34,12 +34,8 @@ impl Core {
                 Box::pin(self.read_from(place, ReadFrom::Unchanged(seen), None, timeout)).await
             }
 
-            TransactionRequest::Hold { holder, documents, time, drains } => {
-                let wanted = Wanted { holder, documents, time, drains, asks_again: false };
-                Box::pin(self.transactions.queue(place, wanted, timeout)).await
-            }
             TransactionRequest::Queue { holder, documents, time, drains } => {
-                let wanted = Wanted { holder, documents, time, drains, asks_again: true };
+                let wanted = Wanted { holder, documents, time, drains };
                 Box::pin(self.transactions.queue(place, wanted, timeout)).await
             }
             TransactionRequest::Release { holder } => {

@@ -132,7 +132,6 @@ order_of_locks! {
     // Clients.
     TransactionState: "What a transaction has read and will write.",
     QueryShards: "The shards that work for a query.",
-    ClientLevels: "The levels of groups, as a client knows them.",
     ClientMasters: "The addresses at which a client reaches the masters.",
     FeedPolls: "The requests for records that the readers of a client share.",
     FeedReaders: "The readers of feeds that a client has.",
@@ -167,8 +166,6 @@ order_of_locks! {
     ReplicaView + DURING_IO: "What readers see of a replica's state.",
     RecentChanges: "The changes against which a shard tests the reads of transactions.",
     LastCheckpoint: "The last durable checkpoint of a replica.",
-    RoomClaim: "Not used; release 0.1.2 has this type.",
-    ReplicaFailure: "Not used; release 0.1.1 has this type.",
     GroupLog: "The newest entries of a group's log.",
     LocalValue: "A command on its way to the applier, or its response on the way back.",
     SoloReports: "Where the engine of a group with one member reports its status.",

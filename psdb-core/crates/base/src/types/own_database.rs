@@ -4,8 +4,8 @@
 //! `validate_database_name` has never allowed. So no database of a user has such a name, and no
 //! permission names one. Lists, counts of databases and backups leave them out.
 //!
-//! To add one, add a variant. Masters create them only with `Feature::OwnDatabases`, because a
-//! master of an earlier release would show them to users.
+//! To add one, add a variant. It needs a `Feature`, because a master of an earlier release would
+//! show the database to users.
 //!
 //! **See also:** `client::admin::own_databases`, which creates, opens and deletes them.
 

@@ -191,7 +191,7 @@ impl Compiler<'_> {
                 planned.push_back((label, Planned::Limit(*size)));
             }
         }
-        let mut plan = Plan { steps: planned, strict: self.spec.strict, asks_for_fields: false };
+        let mut plan = Plan { steps: planned, strict: self.spec.strict };
         plan.narrow_windows();
         Ok(plan)
     }

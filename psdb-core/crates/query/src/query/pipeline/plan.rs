@@ -15,8 +15,6 @@ use crate::query::{Lambda, PlanTree};
 pub struct Plan {
     pub steps: VecDeque<(Label, Planned)>,
     pub strict: bool,
-    /// Whether the shards can say which fields their rows had.
-    pub asks_for_fields: bool,
 }
 
 /// A compiled step. A sample is a shuffle and a limit.
@@ -89,7 +87,7 @@ impl Plan {
         let needs_all = matches!(end.1, End::Group(_) | End::Window(_));
         let limit = if needs_all { None } else { self.needed() };
         let mut segment = Segment { steps, end, limit, strict: self.strict, named: None };
-        segment.named = (self.asks_for_fields || !is_on_shards).then(|| segment.named_fields());
+        segment.named = Some(segment.named_fields());
         segment
     }
 
