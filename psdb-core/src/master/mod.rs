@@ -60,7 +60,6 @@ use crate::raft::{
 };
 use crate::sorted::Gather as _;
 use crate::storage::Directory;
-use crate::transport::old_nodes::check_masters;
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{Address, Error, GroupId, NodeId, Result};
 use access::Followers;
@@ -484,13 +483,8 @@ impl Shared {
 
 /// Runs a master until it is stopped or cannot continue. Reports in `failure` why it cannot.
 async fn run_until_stopped(shared: Arc<Shared>) {
-    let has_joined = shared.directory.identity().cluster.is_some();
-    let others = shared.options.masters.iter().filter(|(name, _)| **name != shared.options.name);
-    let others: Vec<Address> = others.map(|(_, address)| address.clone()).collect();
-    let checked = check_masters(&shared.env, &shared.transport, &others, has_joined);
     let ended = tokio::select! {
         biased;
-        Err(refusal) = checked => Some(refusal),
         failure = shared.admission.failed() => Some(failure),
         ended = shared.run() => ended,
     };

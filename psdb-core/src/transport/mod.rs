@@ -10,7 +10,6 @@
 //!
 //! - `leader_caller`: finds a group's leader among its replicas.
 //! - `successor`: notices that a silent leader was replaced.
-//! - `old_nodes`: refuses a cluster of a release that is too old.
 //! - `in_process`: a network inside one process.
 //! - `at_once`: requests of an embedded database that need no message.
 //! - `bundle`: messages of one moment, sent together.
@@ -32,7 +31,6 @@ mod bundle;
 mod fault;
 pub mod in_process;
 pub mod leader_caller;
-pub(crate) mod old_nodes;
 mod successor;
 
 pub use crate::protocol as message;
