@@ -14,7 +14,7 @@ use psdb_benches::{Rate, Report, median_rate, rate};
 use psdb_core::codec::EncodedDocument;
 use psdb_core::env::Env;
 use psdb_core::protocol::{IndexDefinition, WriteOp};
-use psdb_core::query::{Aggregate, Execution, Grouping, Meter, Program, count, group};
+use psdb_core::query::{Aggregate, Execution,   Program, count, };
 use psdb_core::raft::{Position, StateMachine};
 use psdb_core::shard::{Command, DatabaseView, Response, Shard};
 use psdb_core::storage::{PageCache, Store};
@@ -236,10 +236,6 @@ fn queries(
         statement.query_row([], |row| row.get::<_, u64>(0)).expect("a query")
     };
 
-    let grouping = Grouping::compile(ROLE, Aggregate::Count).expect("a lambda");
-    let distinct =
-        || group(&view, None, &grouping, &Meter::default()).expect("no limit").0.len() as u64;
-
     let count_sql = "SELECT count(*) FROM docs WHERE json_extract(doc, '$.role') = 'Dev'";
     let name_sql = "SELECT doc FROM docs WHERE json_extract(doc, '$.name') = 'Person 7777'";
     let dev_sql = "SELECT doc FROM docs WHERE json_extract(doc, '$.role') = 'Dev'";
@@ -252,7 +248,6 @@ fn queries(
     assert_eq!(find(&dev, None, None), rows(dev_sql), "both find the same");
     assert_eq!(find(&name, None, None), rows(name_sql), "both find the same");
     assert_eq!(find(&older, Some(&age), Some(10)), rows(first_sql), "both find the same");
-    assert_eq!(distinct(), rows(distinct_sql), "both find the same");
 
     let one = |count: u64| {
         black_box(count);
@@ -261,7 +256,7 @@ fn queries(
 
     type Ask<'a> = &'a dyn Fn() -> u64;
     type AskClient<'a> = &'a dyn Fn(&Embedded) -> u64;
-    let cases: [(&'static str, Ask<'_>, Ask<'_>, AskClient<'_>); 5] = [
+    let cases: [(&'static str, Ask<'_>, Ask<'_>, AskClient<'_>); 4] = [
         (COUNT, &|| one(counted()), &|| one(number(count_sql)), &|e| one(e.count(DEV))),
         (LOOKUP, &|| one(find(&name, None, None)), &|| one(rows(name_sql)), &|e| {
             one(e.find(NAME, None, None))
@@ -269,9 +264,6 @@ fn queries(
         (FETCH, &|| find(&dev, None, None), &|| rows(dev_sql), &|e| e.find(DEV, None, None)),
         (FIRST, &|| one(find(&older, Some(&age), Some(10))), &|| one(rows(first_sql)), &|e| {
             one(e.find(OLDER, Some(AGE), Some(10)))
-        }),
-        (DISTINCT, &|| one(distinct()), &|| one(rows(distinct_sql)), &|e| {
-            one(e.groups(ROLE, &Aggregate::Count))
         }),
     ];
 
@@ -282,6 +274,15 @@ fn queries(
             engines.push(("psdb", &through_client));
         }
         report.rates(question, in_turns(&engines, rounds, |answers| answers));
+    }
+
+    // Groups are a pipeline, which only a client runs.
+    if let Some(embedded) = embedded.filter(|_| is_asked(DISTINCT)) {
+        let distinct = || embedded.groups(ROLE, &Aggregate::Count);
+        assert_eq!(distinct(), rows(distinct_sql), "both find the same");
+        let engines: [(&str, Ask<'_>); 2] =
+            [("psdb", &|| one(distinct())), ("sqlite, text", &|| one(rows(distinct_sql)))];
+        report.rates(DISTINCT, in_turns(&engines, rounds, |answers| answers));
     }
 }
 

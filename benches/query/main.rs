@@ -26,7 +26,7 @@ use std::hint::black_box;
 use documents::Table;
 use embedded::Embedded;
 use psdb_benches::{Rate, Report, median_rate, rate, rate_of_many};
-use psdb_core::query::{Aggregate, Grouping, Meter, Program, count, group};
+use psdb_core::query::{Aggregate,   Program, count, };
 use rusqlite::Connection;
 
 const EQUALITY: &str = "count: d[\"role\"] == \"Dev\"";
@@ -142,13 +142,6 @@ fn groups(
     rounds: usize,
 ) {
     let sum = Aggregate::Sum("lambda d: d[\"age\"]".to_owned());
-    let grouping = Grouping::compile("lambda d: d[\"role\"]", sum.clone()).expect("lambdas");
-
-    let ours = || {
-        let (groups, _) =
-            group(table, None, &grouping, &Meter::default()).expect("no limit is met");
-        groups.finish(&sum).len() as u64
-    };
     let sql =
         "SELECT json_extract(doc, '$.role'), sum(json_extract(doc, '$.age')) FROM docs GROUP BY 1";
     let theirs = |connection: &Connection| {
@@ -158,12 +151,10 @@ fn groups(
     };
 
     let key = "lambda d: d[\"role\"]";
-    assert_eq!(ours(), theirs(text), "both find the same groups");
-    assert_eq!(ours(), embedded.groups(key, &sum), "both find the same groups");
+    assert_eq!(embedded.groups(key, &sum), theirs(text), "both find the same groups");
 
-    let engines: [(&str, &dyn Fn() -> u64); 4] = [
+    let engines: [(&str, &dyn Fn() -> u64); 3] = [
         ("psdb", &|| embedded.groups(key, &sum)),
-        ("psdb, one thread", &ours),
         ("sqlite, text", &|| theirs(text)),
         ("sqlite, binary", &|| theirs(binary)),
     ];

@@ -596,14 +596,13 @@ impl ShardRequest {
             ShardRequest::Get { database, .. } | ShardRequest::GetFirst { database, .. } => {
                 (Operation::Get, database)
             }
-            ShardRequest::Query { database, .. }
-            | ShardRequest::Select { database, .. }
-            | ShardRequest::CountWords { database, .. } => (Operation::Query, database),
+            ShardRequest::Query { database, .. } | ShardRequest::CountWords { database, .. } => {
+                (Operation::Query, database)
+            }
             // The worker only reads, and only from this database, whatever the lookups say.
             ShardRequest::Lookups(lookups) | ShardRequest::ReplicaLookups(lookups) => {
                 (Operation::Query, &lookups.database)
             }
-            ShardRequest::Group { database, .. } => (Operation::Group, database),
             // The documents of a join are a part of the request, so the worker reads no others.
             ShardRequest::Pipeline { database, .. } => (Operation::Pipeline, database),
             ShardRequest::Count { database, .. } => (Operation::Count, database),

@@ -92,9 +92,8 @@ pub use resharding::{
 pub(crate) use resharding::{LEFT_VERSION, check_shard_count, next_feed};
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
-    After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, RecordPage,
-    Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
-    WriteReceipt, Written,
+    After, IndexState, IndexStatus, Order, Page, Query, RecordPage, Row, ShardRequest,
+    ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt, Written,
 };
 pub use shard_recovery::{Grant, KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
 pub(crate) use shard_recovery::{KnownDefinitions, SurvivingContent};

@@ -30,9 +30,7 @@ use super::{
 };
 use crate::query::pipeline::{Report, ShardPart, Unseen};
 use crate::query::search::{ScoredWords, TextCounts};
-use crate::query::{
-    Aggregate, Asked, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec, Skipped,
-};
+use crate::query::{Asked, Brief, ByPurpose, Lambda, PlanTree, Program, QuerySpec, Skipped};
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
     Value,
@@ -76,29 +74,7 @@ pub enum ShardRequest {
         /// The query.
         query: Query,
     },
-    /// Groups documents. The results are linearizable at its start.
-    Group {
-        /// The database.
-        database: DatabaseId,
-        /// A random number with which the query can be stopped.
-        handle: u64,
-        /// The documents to group, and how to group them.
-        grouping: GroupQuery,
-    },
-    /// Returns the ids and versions of the documents that a lambda matches; linearizable.
-    Select {
-        /// The database.
-        database: DatabaseId,
-        /// A random number with which the query can be stopped.
-        handle: u64,
-        /// The lambda.
-        filter: String,
-        /// The documents to select from.
-        among: Among,
-        /// Whether to refuse a query that has to read every document.
-        deny_full_scan: bool,
-    },
-    /// Returns the next page of a query or of groups, or waits for an answer that takes long.
+    /// Returns the next page of a query or a pipeline, or waits for an answer that takes long.
     NextPage {
         /// The handle of the query.
         handle: u64,
@@ -220,8 +196,7 @@ pub enum ShardRequest {
         /// The question.
         request: ConstraintRequest,
     },
-    /// Starts the first steps of a pipeline. The results are linearizable at its start. From level
-    /// 4 on it takes the place of [`ShardRequest::Group`].
+    /// Starts the first steps of a pipeline. The results are linearizable at its start.
     Pipeline {
         /// The database.
         database: DatabaseId,
@@ -285,9 +260,7 @@ impl ShardRequest {
     pub fn query(&self) -> Option<(DatabaseId, u64)> {
         match self {
             ShardRequest::Query { database, handle, .. }
-            | ShardRequest::Group { database, handle, .. }
             | ShardRequest::Pipeline { database, handle, .. }
-            | ShardRequest::Select { database, handle, .. }
             | ShardRequest::Count { database, handle, .. }
             | ShardRequest::CountWords { database, handle, .. }
             | ShardRequest::Explain { database, handle, .. } => Some((*database, *handle)),
@@ -301,8 +274,7 @@ impl ShardRequest {
     /// Returns the database, if this is a query that may be short enough for a lookup.
     pub(crate) fn lookup_database(&self) -> Option<DatabaseId> {
         match self {
-            ShardRequest::Group { .. }
-            | ShardRequest::Pipeline { .. }
+            ShardRequest::Pipeline { .. }
             | ShardRequest::CountWords { .. }
             | ShardRequest::Explain { .. } => None,
             request => request.query().map(|(database, _)| database),
@@ -529,30 +501,6 @@ pub struct After {
     pub id: DocumentId,
 }
 
-/// A query that groups documents, as each shard gets it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupQuery {
-    /// The lambda that selects documents; `None` selects all.
-    pub filter: Option<String>,
-    /// The lambda that computes the group of a document.
-    pub key: String,
-    /// What to compute for each group.
-    pub aggregate: Aggregate,
-    /// Whether the query fails when a lambda raises an exception.
-    pub strict: bool,
-    /// Whether to refuse a query that has to read every document.
-    pub deny_full_scan: bool,
-}
-
-/// The documents to select from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Among {
-    /// All documents after this id, or all documents. The answer may have only a part of them.
-    After(Option<DocumentId>),
-    /// The documents with these ids.
-    Ids(Vec<DocumentId>),
-}
-
 /// Documents that did not match because the lambda raised an exception.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SkippedDocuments {
@@ -597,17 +545,6 @@ pub struct Page {
     pub skipped: SkippedDocuments,
 }
 
-/// A part of a shard's groups.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct GroupPage {
-    /// The next groups in the order of their keys.
-    pub groups: Groups,
-    /// The cursor for the next groups; `None` if these are the last.
-    pub cursor: Option<u64>,
-    /// All skipped documents.
-    pub skipped: SkippedDocuments,
-}
-
 /// A part of what a shard computes for a pipeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RecordPage {
@@ -617,17 +554,6 @@ pub struct RecordPage {
     pub cursor: Option<u64>,
     /// What the steps have counted up to this page.
     pub report: Report,
-}
-
-/// Documents that match a lambda, by id and version.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Selection {
-    /// The matches.
-    pub versions: Vec<(DocumentId, u64)>,
-    /// The next request selects documents after this id; `None` if there are no more.
-    pub next: Option<DocumentId>,
-    /// The documents skipped by this request.
-    pub skipped: SkippedDocuments,
 }
 
 /// The size of one database on one shard.
@@ -677,10 +603,6 @@ pub enum ShardResponse {
     Documents(Vec<Option<Bytes>>),
     /// A part of a query's results.
     Page(Page),
-    /// A part of a shard's groups.
-    Groups(GroupPage),
-    /// Documents that match, by id and version.
-    Selected(Selection),
     /// The answer takes longer. Send [`ShardRequest::NextPage`] to this replica.
     Working {
         /// The cursor for that request.
@@ -776,7 +698,6 @@ impl ShardResponse {
     pub(crate) fn has_cursor(&self) -> bool {
         match self {
             ShardResponse::Page(page) => page.cursor.is_some(),
-            ShardResponse::Groups(page) => page.cursor.is_some(),
             ShardResponse::Records(page) | ShardResponse::RecordsAndFields(page, _) => {
                 page.cursor.is_some()
             }

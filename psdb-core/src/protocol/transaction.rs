@@ -109,15 +109,11 @@ impl Reads {
             ShardRequest::Query { database, query, .. } => {
                 (database, query.filter.as_ref(), query.strict)
             }
-            ShardRequest::Group { database, grouping, .. } => {
-                (database, grouping.filter.as_ref(), grouping.strict)
-            }
             ShardRequest::Pipeline { database, part, explain: false, .. } => {
                 let ([filter, _], bindings, strict) = part.reads();
                 return Some(Reads::of_filter(*database, filter, &bindings, strict));
             }
             ShardRequest::Count { database, filter, .. } => (database, filter.as_ref(), false),
-            ShardRequest::Select { database, filter, .. } => (database, Some(filter), false),
             ShardRequest::Stats { database } | ShardRequest::FeedState { database } => {
                 (database, None, false)
             }

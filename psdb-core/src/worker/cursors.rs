@@ -38,8 +38,8 @@ use super::long_poll::PendingAnswer;
 use super::query_bounds::QueryBounds;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
+use crate::query::Execution;
 use crate::query::pipeline::PartRun;
-use crate::query::{Execution, Groups, GroupsInOrder, Skipped};
 use crate::shard::DatabaseView;
 use crate::types::{Address, DatabaseId, Error, Result, ShardId};
 
@@ -64,11 +64,8 @@ pub(super) enum Work {
         page_bytes: usize,
     },
     Pipeline(Box<PartRun<DatabaseView>>),
-    Groups(Groups, Skipped),
     /// The documents of a backup that are not sent yet.
     Backup(Box<SnapshotScan>),
-    /// Groups that are read when they are requested.
-    GroupsInOrder(Box<GroupsInOrder<DatabaseView>>),
 }
 
 /// What a client's request for the next page finds.
@@ -379,9 +376,8 @@ impl Work {
         match self {
             Work::Query { kept_bytes, .. } => *kept_bytes,
             Work::Pipeline(run) => run.kept_bytes(),
-            Work::Groups(groups, _) => groups.bytes(),
-            // They keep only their snapshots.
-            Work::Backup(_) | Work::GroupsInOrder(_) => 0,
+            // It keeps only its snapshot.
+            Work::Backup(_) => 0,
         }
     }
 }
@@ -451,10 +447,24 @@ mod tests {
     use std::thread;
 
     use super::*;
+    use crate::raft::Position;
+    use crate::shard::Command;
+    use crate::shard::testing::TestShard;
+    use crate::types::{LogIndex, Term, Timestamp};
 
     const SHARD: ShardId = ShardId(1);
     const PAGES: usize = 300_000;
     const DEADLINE: Duration = Duration::from_mins(1);
+
+    /// A query on an empty database.
+    fn any_query() -> Work {
+        let (mut shard, database) = (TestShard::default(), DatabaseId(1));
+        let position = Position { term: Term(1), index: LogIndex(1), time: Timestamp(1) };
+        shard.apply(position, Command::Open { database, indexes: Vec::new() }).expect("applies");
+        let view = shard.database(database).expect("it is open");
+        let execution = Box::new(Execution::new(view, None, None, None));
+        Work::Query { execution, kept_bytes: 0, page_bytes: 0 }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_that_was_overtaken_by_the_end_of_its_query_begins_nothing() {
@@ -481,12 +491,12 @@ mod tests {
         let fetched = done.clone();
         thread::spawn(move || {
             let mut running = pages.begin(7, SHARD).expect("is the only query");
+            let mut work = any_query();
             for _ in 0..PAGES {
-                let work = Work::Groups(Groups::default(), Skipped::default());
                 let number = pages.keep(running, work).expect("is the only cursor");
                 let resumed = pages.resume((7, number), SHARD).expect("is held");
-                let Resumed::Work(_, next) = resumed else { panic!("no answer was put off") };
-                running = next;
+                let Resumed::Work(same, next) = resumed else { panic!("no answer was put off") };
+                (work, running) = (same, next);
             }
             pages.close(7);
             fetched.send("fetched")

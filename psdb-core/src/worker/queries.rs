@@ -21,14 +21,14 @@ use super::long_poll::PendingAnswer;
 use super::service::Answer;
 use super::slow_queries::Described;
 use crate::protocol::{
-    Among, Envelope, GroupPage, GroupQuery, Page, Query, RecordPage, Row, SNAPSHOT_PAGE_BYTES,
-    Selection, ShardEnvelope, ShardRequest, ShardResponse, SkippedDocuments,
+    Envelope, Page, Query, RecordPage, Row, SNAPSHOT_PAGE_BYTES, ShardEnvelope, ShardRequest,
+    ShardResponse, SkippedDocuments,
 };
 use crate::query::pipeline::PartRun;
 use crate::query::search::ScoredWords;
 use crate::query::{
-    self, Asked, BoundPrograms, Brief, Counted, Execution, Found, Grouping, GroupsInOrder, Meter,
-    PlanTree, Program, Programs, Purpose, Results, Skipped,
+    self, Asked, BoundPrograms, Brief, Counted, Execution, Found, Meter, PlanTree, Programs,
+    Results,
 };
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard, ShardView};
@@ -39,8 +39,6 @@ use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, Value};
 const PAGE_RESULTS: usize = 1_000;
 /// The most bytes of results on one page, unless a single result is larger.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
-/// The most documents that one selection names.
-const SELECTED_DOCUMENTS: usize = 5_000;
 
 impl Core {
     /// Begins a query on a state that is at most `max_age` old; also returns the age of the state.
@@ -105,9 +103,7 @@ impl Core {
                     core.page(running, page_bytes, move || Ok((execution, Some(kept_bytes)))).await
                 }
                 Work::Pipeline(run) => core.records(running, move || Ok(run)).await,
-                Work::Groups(groups, skipped) => core.groups(running, groups, skipped),
                 Work::Backup(scan) => core.blocks(running, scan, known).await,
-                Work::GroupsInOrder(groups) => core.groups_in_order(running, groups).await,
             }
         })
         .await
@@ -231,20 +227,6 @@ impl Core {
                 let begin = move || part.begin(view, (&programs, &env), &meter).map(Box::new);
                 self.records(running, begin).await
             }
-            ShardRequest::Group { grouping, .. } => {
-                let work = move || group(view, grouping, &programs, &meter);
-                match self.cursors.in_turn(&running, work).await? {
-                    Grouped::InMemory(groups, skipped) => self.groups(running, groups, skipped),
-                    Grouped::InOrder(groups) => self.groups_in_order(running, groups).await,
-                }
-            }
-            ShardRequest::Select { filter, among, deny_full_scan, .. } => {
-                let work = move || {
-                    let filter = programs.compile(Purpose::Filter, &filter)?;
-                    select(&view, &filter, among, deny_full_scan, &meter())
-                };
-                Ok(ShardResponse::Selected(self.cursors.in_turn(&running, work).await?))
-            }
             ShardRequest::Explain { query, analyze, .. } => {
                 let tree = self.explain(&running, view, (query, programs), analyze).await?;
                 Ok(ShardResponse::Explained(tree))
@@ -326,41 +308,6 @@ impl Core {
         })
     }
 
-    /// Returns the next page of groups and keeps the rest.
-    fn groups(
-        &self,
-        running: Running,
-        mut groups: query::Groups,
-        skipped: Skipped,
-    ) -> Answer<ShardResponse> {
-        let page = groups.take_page(PAGE_BYTES as u64);
-        let skipped_so_far = SkippedDocuments::of(skipped.clone());
-        let cursor = if groups.is_empty() {
-            None
-        } else {
-            Some(self.cursors.keep(running, Work::Groups(groups, skipped))?)
-        };
-        Ok(ShardResponse::Groups(GroupPage { groups: page, cursor, skipped: skipped_so_far }))
-    }
-
-    /// Reads the next page of groups and keeps the source of further pages.
-    async fn groups_in_order(
-        &self,
-        running: Running,
-        mut groups: Box<GroupsInOrder<DatabaseView>>,
-    ) -> Answer<ShardResponse> {
-        let work = move || Ok((groups.next_page(PAGE_BYTES as u64)?, groups));
-        let (page, groups) = self.cursors.in_turn(&running, work).await?;
-
-        let skipped = SkippedDocuments::of(groups.skipped().clone());
-        let cursor = if groups.is_finished() {
-            None
-        } else {
-            Some(self.cursors.keep(running, Work::GroupsInOrder(groups))?)
-        };
-        Ok(ShardResponse::Groups(GroupPage { groups: page, cursor, skipped }))
-    }
-
     async fn explain(
         &self,
         running: &Running,
@@ -402,63 +349,6 @@ fn count_words(
 ) -> Result<ShardResponse> {
     let counts = scored.iter().map(|it| it.count(source, deny_full_scan, meter));
     counts.collect::<Result<_>>().map(ShardResponse::WordCounts)
-}
-
-/// Groups the documents of a snapshot, for a client that does not send pipelines.
-fn group(
-    view: DatabaseView,
-    asked: GroupQuery,
-    programs: &BoundPrograms,
-    meter: &dyn Fn() -> Meter,
-) -> Result<Grouped> {
-    let GroupQuery { filter, key, aggregate, strict, deny_full_scan } = asked;
-    let [filter, _, value] = programs.compile_all([filter.as_deref(), None, aggregate.lambda()])?;
-    let key = programs.compile(Purpose::Key, &key)?;
-    let grouping = Grouping::new(key, aggregate, value).strict(strict);
-    if deny_full_scan {
-        // The key's lambda is evaluated on every document that matches the filter.
-        let select = Some(grouping.key());
-        Asked { filter: filter.as_ref(), select, ..Asked::default() }.allowed(&view)?;
-    }
-    let refused = match query::group(&view, filter.as_ref(), &grouping, &meter()) {
-        Ok((groups, skipped)) => return Ok(Grouped::InMemory(groups, skipped)),
-        Err(Error::QueryLimit { limit }) => Error::QueryLimit { limit },
-        Err(error) => return Err(error),
-    };
-
-    // The groups may be too large for the memory. An index may have their order.
-    match GroupsInOrder::new(view, filter, grouping, meter())? {
-        Some(groups) => Ok(Grouped::InOrder(Box::new(groups))),
-        None => Err(refused),
-    }
-}
-
-/// The ids and versions of the documents of a snapshot that match.
-fn select(
-    view: &DatabaseView,
-    filter: &Program,
-    among: Among,
-    deny_full_scan: bool,
-    meter: &Meter,
-) -> Result<Selection> {
-    let among = match among {
-        Among::After(id) => query::Among::After(id),
-        Among::Ids(ids) => query::Among::Ids(ids),
-    };
-    if deny_full_scan && matches!(among, query::Among::After(_)) {
-        Asked { filter: Some(filter), ..Asked::default() }.allowed(view)?;
-    }
-    let query::Selection { versions, next, skipped } =
-        query::select(view, filter, &among, SELECTED_DOCUMENTS, meter)?;
-    Ok(Selection { versions, next, skipped: SkippedDocuments::of(skipped) })
-}
-
-/// The groups of a shard.
-enum Grouped {
-    /// All of them.
-    InMemory(query::Groups, Skipped),
-    /// So many that they are read when they are requested.
-    InOrder(Box<GroupsInOrder<DatabaseView>>),
 }
 
 /// A running query, and how many bytes of results it keeps, if that is known.

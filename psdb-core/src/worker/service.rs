@@ -216,9 +216,7 @@ impl Core {
                 Ok(ShardResponse::ReadIndex(replica.applied()))
             }
             ShardRequest::Query { .. }
-            | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
-            | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
             | ShardRequest::CountWords { .. }
             | ShardRequest::Count { .. } => {
@@ -324,7 +322,6 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let (response, age) = match envelope.request {
             ShardRequest::Query { .. }
-            | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
             | ShardRequest::CountWords { .. }
             | ShardRequest::Count { .. } => {

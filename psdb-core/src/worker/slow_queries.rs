@@ -13,8 +13,8 @@ use std::time::Duration;
 use super::Core;
 use crate::env::lock::{Mutex, rank};
 use crate::env::request;
-use crate::protocol::{Among, Query, ShardRequest, SlowQuery};
-use crate::query::{BoundPrograms, PlanTree, Purpose};
+use crate::protocol::{Query, ShardRequest, SlowQuery};
+use crate::query::{BoundPrograms, PlanTree};
 use crate::shard::DatabaseView;
 use crate::types::{Result, ShardId, Value};
 
@@ -66,16 +66,12 @@ pub(super) struct Described {
     /// What the query reads, without its skip and its limit on results that no plan depends on.
     query: Query,
     programs: BoundPrograms,
-    /// What the lambda in `select` is for.
-    selecting: Purpose,
 }
 
 impl Described {
     /// Describes a request; `None` if it is no query of a user.
     pub(super) fn of(request: &ShardRequest, programs: &BoundPrograms) -> Option<Described> {
         let (_, handle) = request.query()?;
-        let filtered =
-            |filter: &Option<String>| Query { filter: filter.clone(), ..Query::default() };
         let mut programs = programs.clone();
         let query = match request {
             ShardRequest::Pipeline { part, explain: false, .. } => {
@@ -85,31 +81,23 @@ impl Described {
                 Query { filter, select, ..Query::default() }
             }
             ShardRequest::Query { query, .. } => query.clone(),
-            ShardRequest::Group { grouping, .. } => {
-                Query { select: Some(grouping.key.clone()), ..filtered(&grouping.filter) }
+            ShardRequest::Count { filter, .. } => {
+                Query { filter: filter.clone(), ..Query::default() }
             }
-            ShardRequest::Select { filter, among: Among::After(_), .. } => {
-                filtered(&Some(filter.clone()))
-            }
-            ShardRequest::Count { filter, .. } => filtered(filter),
             _ => return None,
         };
-        let is_group = matches!(request, ShardRequest::Group { .. });
-        let selecting = if is_group { Purpose::Key } else { Purpose::Result };
-        Some(Described { handle, query, programs, selecting })
+        Some(Described { handle, query, programs })
     }
 
     /// Describes the search of a change of many documents.
     pub(super) fn of_filter(handle: u64, filter: &str, programs: &BoundPrograms) -> Described {
         let query = Query { filter: Some(filter.to_owned()), ..Query::default() };
-        Described { handle, query, programs: programs.clone(), selecting: Purpose::Result }
+        Described { handle, query, programs: programs.clone() }
     }
 
     /// The plan, without the values of parameters.
     fn explain(&self, view: &DatabaseView) -> Result<PlanTree> {
-        let [filter, key, select] = self.query.lambdas();
-        let mut lambdas = self.programs.compile_all([filter, key, None])?;
-        lambdas[2] = select.map(|text| self.programs.compile(self.selecting, text)).transpose()?;
+        let lambdas = self.programs.compile_all(self.query.lambdas())?;
         let plan = crate::query::explain(view, &self.query.asked(&lambdas))?;
         Ok(self.without_values(&plan))
     }

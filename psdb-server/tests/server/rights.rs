@@ -19,13 +19,11 @@ use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
-    AccessChange, AccessRequest, Among, CommitRequest, Condition, ConstraintRequest,
-    DocumentChange, Edit, Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat,
-    IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest, Query, Reads, Reply,
-    RequestOwner, Returned, Right, ShardRequest, Stage, Stamp, Target, TransactionRequest, Wanted,
-    Work, WorkerTraits,
+    AccessChange, AccessRequest, CommitRequest, Condition, ConstraintRequest, DocumentChange, Edit,
+    Envelope, FeedRequest, Framed as _, Heartbeat, IndexDefinition, Introduction, LockRequest,
+    Lookups, MasterRequest, Query, Reads, Reply, RequestOwner, Returned, Right, ShardRequest,
+    Stage, Stamp, Target, TransactionRequest, Wanted, Work, WorkerTraits,
 };
-use psdb::query::Aggregate;
 use psdb::{
     Address, ClientId, Code, DatabaseId, DocumentId, Epoch, GroupId, LogIndex, NodeId, RequestId,
     ShardId, Timestamp,
@@ -500,16 +498,8 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
 fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
     let readers = "read write admin";
     let query = Query::default;
-    let grouping = GroupQuery {
-        filter: None,
-        key: "lambda d: 1".into(),
-        aggregate: Aggregate::Count,
-        strict: false,
-        deny_full_scan: false,
-    };
     let filter = || "lambda d: True".to_owned();
     let deny_full_scan = false;
-    let all = Among::After(None);
     let documents = vec![Reads { database, keys: vec![0], ..Reads::default() }];
     let time = Duration::from_millis(1);
     let queue = TransactionRequest::Queue { holder: 1, documents, time, drains: false };
@@ -553,17 +543,6 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Get { database, ids: Vec::new() }, readers),
         (ShardRequest::GetFirst { database, ids: Vec::new() }, readers),
         (ShardRequest::Query { database, handle: 1, query: query() }, readers),
-        (ShardRequest::Group { database, handle: 2, grouping }, readers),
-        (
-            ShardRequest::Select {
-                database,
-                handle: 3,
-                filter: filter(),
-                among: all,
-                deny_full_scan,
-            },
-            readers,
-        ),
         // The page of the query above, which belongs to the same database.
         (ShardRequest::NextPage { handle: 1, cursor: 1 }, readers),
         (ShardRequest::CloseCursor { handle: 1 }, readers),

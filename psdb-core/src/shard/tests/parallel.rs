@@ -4,10 +4,13 @@
 use std::ops::ControlFlow;
 
 use crate::codec::EncodedDocument;
-use crate::env::Cores;
+use crate::env::{Cores, Env};
 use crate::protocol::WriteOp;
+use crate::query::pipeline::{
+    Compiled, End, PipelineSpec, Reducer, ShardPart, Step, Summary, Surroundings, value_of,
+};
 use crate::query::{
-    Aggregate, Execution, Grouping, Meter, Program, Source, count_within, group, id_of,
+    Aggregate, Execution, Meter, Program, Programs, Source, count_within, id_of, lambda,
 };
 use crate::raft::Position;
 use crate::shard::testing::TestShard;
@@ -47,6 +50,41 @@ fn shard() -> TestShard {
 
 fn compile(body: &str) -> Program {
     Program::compile(&format!("lambda d: {body}")).unwrap()
+}
+
+/// The groups that the steps end with, and how many documents were skipped.
+fn groups(
+    source: DatabaseView,
+    steps: Vec<Step>,
+    meter: &dyn Fn() -> Meter,
+) -> Result<(Vec<Value>, u64), Error> {
+    let (programs, env) = (Programs::default(), Env::memory());
+    let surroundings = Surroundings {
+        programs: &programs,
+        env: &env,
+        now: Timestamp(0),
+        database: "d",
+        files: &[],
+        values: &[],
+    };
+    let spec = PipelineSpec { steps, ..PipelineSpec::default() };
+    let Compiled::Whole(mut plan) = spec.compile(&surroundings)? else { panic!("it has no let") };
+    let segment = plan.next_segment(true);
+    let (label, End::Group(grouping)) = segment.end.clone() else { panic!("it has no groups") };
+
+    let part = ShardPart { segment, hidden: Vec::new(), deny_full_scan: false };
+    let mut run = part.begin(source, (&programs, &env), meter)?;
+    let (mut reducer, mut groups) = (Reducer::new(label, grouping), Vec::new());
+    loop {
+        let is_finished = run.is_finished();
+        let mut rows = reducer.reduce((!is_finished).then(|| run.next_page()).transpose()?)?;
+        while let Some(row) = rows.take() {
+            groups.push(value_of(row.value)?);
+        }
+        if is_finished {
+            return Ok((groups, run.report().skipped));
+        }
+    }
 }
 
 /// The numbers of all results, and how many documents were skipped.
@@ -126,12 +164,15 @@ fn scans_on_several_cores_have_the_results_of_one() {
         assert_eq!(read(find("True", order, Some(6)), 4), Ok((largest, 3)));
 
         let sum = Aggregate::sum("lambda d: d['n']");
-        let grouping = Grouping::compile("lambda d: d['n'] % 2", sum.clone()).unwrap();
-        let (groups, skipped) = group(&view, None, &grouping, &meter()).unwrap();
+        let step = Step::Group(Summary::of_aggregates(lambda("lambda d: d['n'] % 2"), &[sum]));
+        let (found, skipped) = groups(view.clone(), vec![step], &meter).unwrap();
         let of = |rest: u64| {
-            (rest.into(), Value::from(numbers().filter(|n| n % 2 == rest).sum::<u64>()))
+            let sum: u64 = numbers().filter(|n| n % 2 == rest).sum();
+            serde_json::json!({"key": rest, "0": sum})
         };
-        assert_eq!((groups.finish(&sum), skipped.count), (vec![of(0), of(1)], 3));
+        let parsed = |group: &Value| serde_json::from_str(&group.to_json()).unwrap();
+        let found: Vec<serde_json::Value> = found.iter().map(parsed).collect();
+        assert_eq!((found, skipped), (vec![of(0), of(1)], 3));
     }
 }
 

@@ -5,13 +5,17 @@
 use proptest::prelude::*;
 
 use super::parameters::Replaced;
+use crate::env::Env;
 use crate::query::execute::executor::tests::Memory;
+use crate::query::pipeline::{
+    Compiled, End, PipelineSpec, Reducer, ShardPart, Step, Summary, Surroundings, value_of,
+};
 use crate::query::plan::planner::choose;
 use crate::query::{
-    Aggregate, Among, Asked, Execution, Found, Grouping, GroupsInOrder, Meter, PlanTree, Program,
-    Programs, Skipped, count, explain, group, id_of, select,
+    Aggregate, Among, Asked, Execution, Found, Meter, PlanTree, Program, Programs, Skipped,
+    candidates, count, explain, id_of, lambda,
 };
-use crate::types::{DocumentId, Value};
+use crate::types::{DocumentId, Error, Timestamp, Value};
 
 const FIELDS: [&str; 3] = ["a", "b", "c"];
 const INDEXES: [&str; 8] = ["a", "b", "c.x", "a,b", "b,a", "c", "a,c.x,b", "c.x,a"];
@@ -259,90 +263,56 @@ fn keys_of(plan: &PlanTree) -> Vec<Value> {
     own.chain(plan.inputs.iter().flat_map(keys_of)).collect()
 }
 
-/// The ids and versions of all matches, or the error.
-fn selected(source: &Memory, filter: &Program) -> Result<Vec<(DocumentId, u64)>, String> {
-    let selected = select(source, filter, &Among::After(None), 100, &Meter::default());
-    selected.map(|selection| selection.versions).map_err(|error| error.to_string())
+/// The ids of the matches among the candidates of a change, or the error.
+fn selected(source: &Memory, filter: &Program) -> Result<Vec<DocumentId>, Error> {
+    let (among, meter) = (Among::After(None), Meter::default());
+    let (mut ids, mut skipped) = (Vec::new(), Skipped::default());
+    for document in candidates(source, filter, &among, &meter)? {
+        let document = document?;
+        if skipped.matches(Some(filter), &document, &meter)? {
+            ids.push(DocumentId::from(id_of(&document)));
+        }
+    }
+    Ok(ids)
 }
 
 /// The groups with their sizes, or the error. A key may be a dict with keys that are not strings,
 /// which is an error.
-fn groups(
-    source: &Memory,
-    key: &str,
-    filter: Option<&Program>,
-) -> Result<Vec<(Value, Value)>, String> {
-    let aggregate = Aggregate::Count;
-    let grouping = Grouping::compile(&format!("lambda d: {key}"), aggregate.clone());
-    let grouping = grouping.expect("a lambda of the language");
-    let groups = group(source, filter, &grouping, &Meter::default());
-    groups.map(|(groups, _)| groups.finish(&aggregate)).map_err(|error| error.to_string())
-}
+fn groups(source: &Memory, key: &str, filter: Option<&str>) -> Result<Vec<Value>, Error> {
+    let of = |body: &str| lambda(format!("lambda d: {body}"));
+    let group = Step::Group(Summary::of_aggregates(of(key), &[Aggregate::Count]));
+    let steps = filter.map(|filter| Step::Filter(of(filter))).into_iter().chain([group]).collect();
+    let (programs, env) = (Programs::default(), Env::memory());
+    let surroundings = Surroundings {
+        programs: &programs,
+        env: &env,
+        now: Timestamp(0),
+        database: "d",
+        files: &[],
+        values: &[],
+    };
+    let spec = PipelineSpec { steps, ..PipelineSpec::default() };
+    let Compiled::Whole(mut plan) = spec.compile(&surroundings)? else { panic!("it has no let") };
+    let segment = plan.next_segment(true);
+    let (label, End::Group(grouping)) = segment.end.clone() else { panic!("it has no groups") };
 
-/// Keys with their values, and the documents that are in no group.
-type GroupsAndSkipped = (Vec<(Value, Value)>, Skipped);
-
-/// The groups of an aggregate and what was skipped, or the error. With `pages`, the groups are read
-/// in the order of an index, if one has it.
-fn aggregated(
-    source: &Memory,
-    (key, aggregate): (&str, &Aggregate),
-    filter: Option<&Program>,
-    pages: bool,
-) -> Option<Result<GroupsAndSkipped, String>> {
-    let grouping = Grouping::compile(&format!("lambda d: {key}"), aggregate.clone());
-    let grouping = grouping.expect("a lambda of the language");
-    if !pages {
-        let groups = group(source, filter, &grouping, &Meter::default());
-        let finished = groups.map(|(groups, skipped)| (groups.finish(aggregate), skipped));
-        return Some(finished.map_err(|error| error.to_string()));
-    }
-
-    let filter = filter.cloned();
-    let in_order = GroupsInOrder::new(source.clone(), filter, grouping, Meter::default());
-    let mut in_order = in_order.expect("a source in memory")?;
-    let mut all = Vec::new();
-    while !in_order.is_finished() {
-        match in_order.next_page(1) {
-            Ok(groups) => all.extend(groups.finish(aggregate)),
-            Err(error) => return Some(Err(error.to_string())),
+    let part = ShardPart { segment, hidden: Vec::new(), deny_full_scan: false };
+    let mut run = part.begin(source.clone(), (&programs, &env), &Meter::default)?;
+    let (mut reducer, mut groups) = (Reducer::new(label, grouping), Vec::new());
+    loop {
+        let is_finished = run.is_finished();
+        let mut rows = reducer.reduce((!is_finished).then(|| run.next_page()).transpose()?)?;
+        while let Some(row) = rows.take() {
+            groups.push(value_of(row.value)?);
+        }
+        if is_finished {
+            return Ok(groups);
         }
     }
-    Some(Ok((all, in_order.skipped().clone())))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1_500, ..ProptestConfig::default() })]
-
-    #[test]
-    fn groups_in_the_order_of_an_index_are_the_same(
-        bodies in prop::collection::vec(body(), 0..30),
-        indexes in prop::sample::subsequence(INDEXES.to_vec(), 1..4),
-        filter in prop::option::of(predicate()),
-        key in field(),
-        aggregate in prop::sample::select(vec![
-            Aggregate::Count,
-            Aggregate::collect("lambda d: d['_id']"),
-            // No two are equal: `max` keeps the first of equal values, such as 0 and False.
-            Aggregate::max("lambda d: d['_id']"),
-        ]),
-    ) {
-        let indexed = Memory::new(&bodies, Some(&indexes.join(";")));
-        let filter = filter.as_deref().map(compile);
-        let asked = (&key[..], &aggregate);
-        let expected = aggregated(&Memory::new(&bodies, None), asked, filter.as_ref(), false);
-        if let Some(found) = aggregated(&indexed, asked, filter.as_ref(), true) {
-            let groups = |answer: Option<Result<(Vec<_>, Skipped), String>>| {
-                answer.map(|answer| answer.map(|(groups, _)| groups))
-            };
-            // Without a filter every document is read, also those without the field.
-            if filter.is_none() {
-                prop_assert_eq!(Some(found), expected, "{} with {:?}", &key, &indexes);
-            } else {
-                prop_assert_eq!(groups(Some(found)), groups(expected), "{} with {:?}", &key, &indexes);
-            }
-        }
-    }
 
     #[test]
     fn parameters_change_no_answer_and_no_plan(
@@ -408,7 +378,8 @@ proptest! {
             prop_assert_eq!(self::selected(&source, &filter), selected.clone(), "{}", &question.filter);
             prop_assert_eq!(groups(&source, &key, None), groups(&scanned, &key, None), "{}", &key);
             prop_assert_eq!(
-                groups(&source, &key, Some(&filter)), groups(&scanned, &key, Some(&filter))
+                groups(&source, &key, Some(&question.filter)),
+                groups(&scanned, &key, Some(&question.filter))
             );
         }
     }

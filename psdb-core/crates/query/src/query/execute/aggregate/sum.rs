@@ -172,3 +172,45 @@ fn round_expansion(parts: &[f64]) -> f64 {
     }
     high
 }
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a sum does not depend on how its numbers are distributed over shards.
+
+    use proptest::prelude::*;
+
+    use super::{Sum, Value};
+
+    fn numbers() -> impl Strategy<Value = Value> {
+        prop_oneof![
+            any::<i64>().prop_map(|n| Value::Int(i128::from(n))),
+            any::<bool>().prop_map(Value::Bool),
+            any::<f64>().prop_filter("finite", |f| f.abs() < 1e290).prop_map(Value::Float),
+            (-100..100_i32).prop_map(|n| Value::Float(f64::from(n) / 10.0)),
+        ]
+    }
+
+    proptest! {
+        #[test]
+        fn sums_do_not_depend_on_their_order(
+            values in prop::collection::vec(numbers(), 0..12), cut in 0..12_usize,
+        ) {
+            let total = |values: &[Value]| {
+                let mut sum = Sum::default();
+                values.iter().filter_map(Sum::of).for_each(|value| sum.join(&value));
+                sum
+            };
+
+            let cut = cut.min(values.len());
+            let mut parts = total(&values[cut..]);
+            parts.join(&total(&values[..cut]));
+
+            let mut reversed = values.clone();
+            reversed.reverse();
+
+            let expected = total(&values).total();
+            prop_assert_eq!(&parts.total(), &expected);
+            prop_assert_eq!(&total(&reversed).total(), &expected);
+        }
+    }
+}
