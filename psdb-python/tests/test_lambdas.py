@@ -446,14 +446,10 @@ def test_indexes_serve_real_lambdas(films):
     assert "index time where" in str(films.explain(lambda f: f["at"] > NOON))
 
 
-def test_an_index_that_release_0_1_2_has_created_is_the_same(films):
-    text = (
-        "lambda f: datetime.fromisoformat(f['at']) >= datetime.min.replace(tzinfo=timezone.utc)"
-        " and f['at'] > '2020-05-17T12:00:00.000000Z'"
-    )
-    old = films.create_index("title", name="new", unique=True, only_if=text)
+def test_an_index_with_a_time_is_known_by_its_text(films):
     options = {"name": "new", "unique": True}
-    assert films.create_index("title", only_if=lambda f: f["at"] > NOON, **options) == old
+    first = films.create_index("title", only_if=lambda f: f["at"] > NOON, **options)
+    assert films.create_index("title", only_if=lambda f: f["at"] > NOON, **options) == first
     latest = films.create_index(lambda f: max(f["at"], NOON))
     assert latest["fields"] == ["lambda f: max(f['at'], '2020-05-17T12:00:00.000000Z')"]
     with pytest.raises(psdb.AlreadyExists):

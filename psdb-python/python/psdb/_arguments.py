@@ -147,13 +147,9 @@ def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
     return read_path((key,), False, model, (), "index")[0] if ANY_VALUE in unseen else (path, None)
 
 
-def rule(function: Lambda[Any], model: type | None, by_text: bool = False) -> Text:
-    """Translates a rule, or the condition of an index. It keeps the values that it has now.
-
-    `by_text` compares the texts of times, as release 0.1.2 did.
-    """
-    purpose: Purpose = "condition by text" if by_text else "rule"
-    return translate(function, model, (), purpose, lasting=True)
+def rule(function: Lambda[Any], model: type | None) -> Text:
+    """Translates a rule, or the condition of an index. It keeps the values that it has now."""
+    return translate(function, model, (), "rule", lasting=True)
 
 
 def document(given: object, model: type | None, has_key: bool) -> object:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
@@ -893,18 +892,12 @@ class Database(Generic[T]):
         keys = index_fields(tuple(fields), self._model, unique)
         of_paths = index_name(tuple(fields), self._model) if unique else None
 
-        def call(by_text: bool = False) -> _native.Call:
-            rule = None if only_if is None else _arguments.rule(only_if, self._model, by_text)
-            options = (name or of_paths, unique, rule, background, kind)
-            return self._definitions().create_index(self.name, keys, *options)
-
         if self._writes and (unique or any(kind)):
             yield from self._writes.check_indexed(fields)
-        # The same call of release 0.1.2 may have created it, with another text for `only_if`.
-        with suppress(AlreadyExists):
-            return (yield call())
+        rule = None if only_if is None else _arguments.rule(only_if, self._model)
+        options = (name or of_paths, unique, rule, background, kind)
         try:
-            return (yield call(by_text=True))
+            return (yield self._definitions().create_index(self.name, keys, *options))
         except AlreadyExists as error:
             if of_paths:
                 cure = f"call drop_index({name or of_paths!r}), and repeat this call"

@@ -74,14 +74,12 @@ from .terms import (
 
 #: What becomes of the result: it is used as it is, it goes to the caller with times as they are
 #: spelled, only its truth counts, it sets fields, results are sorted by it, or an index has it. In
-#: "index order" a path has no default, as in an index. An index compares the texts of times, and so
-#: does a "condition by text", as in release 0.1.2.
+#: "index order" a path has no default, as in an index. An index compares the texts of times.
 Purpose = Literal[
     "value",
     "result",
     "condition",
     "rule",
-    "condition by text",
     "patch",
     "order",
     "index order",
@@ -123,15 +121,15 @@ class Writer(FieldReader):
     def document_lambda(self, model: type | Shape | None, purpose: Purpose) -> tuple[str, Shape]:
         """Returns the draft of the whole lambda, and what a further step knows of its result."""
         self._document = self._declare(self._function.variables[0], argument_shape(model))
-        self._is_for_index = purpose in ("index", "condition by text")
+        self._is_for_index = purpose == "index"
         head, node = f"lambda {self._document.text}", self._function.body
         if purpose == "patch":
             self._has_guards = False  # Python checks what it computes.
-        elif purpose in ("rule", "condition by text") or (purpose == "index" and _is_path(node)):
+        elif purpose == "rule" or (purpose == "index" and _is_path(node)):
             self._reads_spare_names = self._has_guards = False
         if purpose == "result":
             self._results = set(_passed_on(node))
-        if purpose in ("condition", "rule", "condition by text"):
+        if purpose in ("condition", "rule"):
             return f"{head}: {self._condition(node).text}", UNKNOWN
         if purpose != "patch" or not isinstance(model, type) or not is_model(model):
             return _finished(head, self._term(node, is_owner=True), purpose)
