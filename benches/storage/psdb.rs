@@ -139,7 +139,7 @@ impl State {
         };
 
         std::thread::spawn(move || {
-            checkpoint.write_gently().expect("a checkpoint is written");
+            checkpoint.write_beside_log(u64::MAX).expect("a checkpoint is written");
             let older = self.store.lock().expect("no panics").older_note();
             if let Some(through) = older.first_chunk().map(|note| u64::from_le_bytes(*note))
                 && through > 0

@@ -297,58 +297,12 @@ impl<T: FromDocument> Database<T> {
         self.untyped().store_all_or_none(documents.collect()).await
     }
 
-    /// Stores documents with the versions and times that they had, such as documents of another
-    /// database; each succeeds or fails by itself. A document without metadata is inserted.
-    ///
-    /// Prefer [`Database::insert_many`] for new documents, and [`crate::Client::restore_from`] for
-    /// a backup.
+    /// Stores documents with the versions and times that they had; each succeeds or fails by
+    /// itself. Each is a body, which is inserted, or a document in its stored form
+    /// ([`EncodedDocument::to_stored`]).
     ///
     /// If exactly the same document is stored already, nothing changes. On a cluster with users
     /// this needs the permission `admin`.
-    ///
-    /// # Errors
-    ///
-    /// As [`Database::insert_many`]. A result is [`Error::DocumentExists`] when another document
-    /// has the `_id`.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use psdb_core::{Cluster, Document};
-    /// use serde_json::json;
-    ///
-    /// # tokio::runtime::Runtime::new()?.block_on(async {
-    /// let cluster = Cluster::memory().await?;
-    /// let old = cluster.client().create_database("old").await?;
-    /// let id = old.insert_one(&json!({"name": "Ada"})).await?.id;
-    /// old.update_one(&id, &json!({"age": 36})).await?;
-    ///
-    /// let documents: Vec<Document> = old.find_all().await?.try_collect().await?;
-    /// let new = cluster.client().create_database("new").await?;
-    /// assert_eq!(new.restore_many(documents).await?[0].version, 2);
-    /// assert_eq!(new.get(&id).await?, old.get(&id).await?);
-    /// # Ok::<(), psdb_core::Error>(())
-    /// # })?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn restore_many<S: Serialize>(
-        &self,
-        documents: impl IntoIterator<Item = S>,
-    ) -> Result<Vec<Inserted>, InsertManyError> {
-        let encode = |document| -> Result<_> {
-            let document = EncodedDocument::from_serialize(&document)?;
-            match document.to_stored()? {
-                Some((id, stored)) => Ok((Some(id), stored)),
-                None => document.split_id(),
-            }
-        };
-        let encoded = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
-        InsertManyError::check(self.restore_encoded(encoded).await?)
-    }
-
-    /// Stores encoded documents as [`Database::restore_many`] does. Each is a body, which is
-    /// inserted, or a document in its stored form ([`EncodedDocument::to_stored`]).
     ///
     /// Prefer [`Database::insert_many`], which encodes the documents itself.
     ///

@@ -6,7 +6,7 @@
 //!
 //! | the first answer was recorded | the check |
 //! |---|---|
-//! | with an idempotency key, from level 5 on | both writes have the same [`KeyContent`] |
+//! | with an idempotency key and its content | both writes have the same [`KeyContent`] |
 //! | otherwise | this command could have got that answer |
 //!
 //! Invariants:

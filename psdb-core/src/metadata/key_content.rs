@@ -85,3 +85,24 @@ impl SaltedPassword {
         SaltedPassword { salt: digest::hash(salt.as_bytes()), whole: digest::hash(hash.as_bytes()) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a retry has the content that an earlier release has stored.
+
+    use super::*;
+
+    /// The stored hashes have the positions of these variants, and of those before them.
+    #[test]
+    fn a_request_with_a_key_keeps_its_position() {
+        let (request, name, id) = (NO_ID, String::new, crate::types::DatabaseId(1));
+        let (known, wanted) = (Vec::new(), Vec::new());
+        for (request, position) in [
+            (MasterRequest::Redefine { request, database: name(), known, wanted }, 29),
+            (MasterRequest::DeleteDatabaseById { request, name: name(), id }, 41),
+            (MasterRequest::ReserveKey { request, database: name(), content: 0 }, 42),
+        ] {
+            assert_eq!(frame::unchecked_payload(&frame::encode(&request))[0], position);
+        }
+    }
+}

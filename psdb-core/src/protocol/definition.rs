@@ -201,7 +201,7 @@ impl IndexDefinition {
         if let Definition::Search { kind, .. } = self.meaning() { Some(kind) } else { None }
     }
 
-    /// Whether only nodes of level 5 know it, because of its kind or of a lambda in it.
+    /// Whether it is a search index, or has a lambda that names the module `search`.
     pub(crate) fn needs_search(&self) -> bool {
         self.search_kind().is_some() || self.lambdas().any(search::is_used_by)
     }

@@ -1,4 +1,4 @@
-//! The messages of the change feed. All of them need level 4.
+//! The messages of the change feed.
 //!
 //! ```text
 //! FeedState in a consistent snapshot ─► Read after that stamp ─► Read ...   (long polls)

@@ -7,7 +7,7 @@
 //! ```
 //! A length of 0 means no document. A filter sets bit 0 of the flags if it does not match before,
 //! and bit 1 if it does not match after. Bit 2 is set on disk if the transaction has also written
-//! to other databases. Release 0.1.2 ignores that bit.
+//! to other databases.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 

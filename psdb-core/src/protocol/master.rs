@@ -367,7 +367,7 @@ pub enum MasterRequest {
         /// Its name.
         worker: String,
     },
-    /// Returns the release of the node that is asked. Nodes before 0.1.2 cannot read it.
+    /// Returns the release of the node that is asked.
     GetRelease,
     /// Returns the databases that PSDB keeps for itself.
     ListOwnDatabases,
@@ -433,7 +433,7 @@ pub enum MasterRequest {
     GetActivity,
     /// Asks for the caller's user. A master knows none: the node that checks users fills it in.
     GetSession,
-    /// Removes a database permanently, unless another one has its name now. From level 5 on.
+    /// Removes a database permanently, unless another one has its name now.
     DeleteDatabaseById {
         /// Makes a repeated request apply once.
         request: RequestId,
@@ -443,7 +443,7 @@ pub enum MasterRequest {
         id: DatabaseId,
     },
     /// Takes an idempotency key for a change that the client makes with several requests. It is
-    /// refused if another write has the key. From level 5 on.
+    /// refused if another write has the key.
     ReserveKey {
         /// The key.
         request: RequestId,
@@ -452,35 +452,34 @@ pub enum MasterRequest {
         /// The hash of the change, with its target and its arguments.
         content: u64,
     },
-    /// Makes the master that is asked check its disk and its replica. Release 0.1.2 cannot read it.
+    /// Makes the master that is asked check its disk and its replica.
     CheckMaster,
     /// The same for a worker.
     CheckWorker,
-    /// A worker asks to continue the shards whose other workers are lost. From level 5 on.
+    /// A worker asks to continue the shards whose other workers are lost.
     RecoverShards(Box<ShardRecovery>),
-    /// The leading master tells a worker that sends no heartbeats where the masters are. Release
-    /// 0.1.2 cannot read it.
+    /// The leading master tells a worker that sends no heartbeats where the masters are.
     AnnounceMasters {
         /// The number of their cluster.
         cluster: u64,
         /// Their addresses.
         masters: Vec<Address>,
     },
-    /// Makes the worker that is asked compact its files. Release 0.1.2 cannot read it.
+    /// Makes the worker that is asked compact its files.
     Compact {
         /// A random number. A request that repeats it waits for the same compaction.
         id: u64,
     },
-    /// Asks a worker whether its directory is encrypted. Release 0.1.2 cannot read it.
+    /// Asks a worker whether its directory is encrypted.
     IsEncrypted,
-    /// Gives the cluster this many shards, if it has fewer. From level 5 on. Repeatable.
+    /// Gives the cluster this many shards, if it has fewer. Repeatable.
     GrowCluster {
         /// How many it should have.
         shards: u32,
     },
-    /// Returns how many shards the cluster had at first. From level 5 on.
+    /// Returns how many shards the cluster had at first.
     GetFirstShards,
-    /// Begins to move a database to other shards, unless it has or gets that many. From level 5 on.
+    /// Begins to move a database to other shards, unless it has or gets that many.
     Reshard {
         /// Its name.
         name: String,
@@ -489,33 +488,32 @@ pub enum MasterRequest {
         /// How many shards it should have.
         shards: u32,
     },
-    /// Aborts the resharding of a database, if it has not switched. From level 5 on.
+    /// Aborts the resharding of a database, if it has not switched.
     AbortResharding {
         /// Its name.
         name: String,
     },
-    /// Returns the state of the last resharding of a database. From level 5 on.
+    /// Returns the state of the last resharding of a database.
     GetResharding {
         /// Its name.
         name: String,
     },
-    /// Returns a database with its former layouts. From level 5 on.
+    /// Returns a database with its former layouts.
     GetLayouts {
         /// Its name.
         name: String,
     },
-    /// Notes that a backup of all databases is complete. From level 5 on. Repeatable.
+    /// Notes that a backup of all databases is complete. Repeatable.
     NoteBackup {
         /// How long ago it began.
         age: Duration,
     },
-    /// Returns how long ago the newest complete backup began. From level 5 on.
+    /// Returns how long ago the newest complete backup began.
     GetBackupAge,
-    /// Asks a worker from which database each of its resharded ones was copied. Release 0.1.2
-    /// cannot read it.
+    /// Asks a worker from which database each of its resharded ones was copied.
     SurveySources,
     /// Returns how many databases are in the migration of one, also those that the user may not
-    /// see. From level 5 on.
+    /// see.
     GetMigrationSize {
         /// The name of the database.
         name: String,

@@ -1,5 +1,4 @@
-//! What two clusters keep and exchange while databases migrate from one to the other. All of it
-//! needs level 5.
+//! What two clusters keep and exchange while databases migrate from one to the other.
 //!
 //! ```text
 //!          copy       switch                                undo

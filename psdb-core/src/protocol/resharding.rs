@@ -1,4 +1,4 @@
-//! The messages that move a database to other shards. All of them need level 5.
+//! The messages that move a database to other shards.
 //!
 //! ```text
 //! masters ─► new shards   Expect        Receive ...                        EnsureIndexes

@@ -184,12 +184,12 @@ pub enum ShardRequest {
     Level,
     /// Writes documents.
     Commit(CommitRequest),
-    /// Short reads on all shards of the worker, from level 4 on. The message may name any group
+    /// Short reads on all shards of the worker. The message may name any group
     /// that has a replica there.
     Lookups(Lookups),
-    /// A request of a transaction or a snapshot, from level 4 on.
+    /// A request of a transaction or a snapshot.
     Transaction(Box<TransactionRequest>),
-    /// A question about the constraints of a database, from level 4 on.
+    /// A question about the constraints of a database.
     Constraint {
         /// The database.
         database: DatabaseId,
@@ -215,33 +215,31 @@ pub enum ShardRequest {
         /// The database.
         database: DatabaseId,
     },
-    /// Returns the state of the feed of a database; linearizable. From level 4 on.
+    /// Returns the state of the feed of a database; linearizable.
     FeedState {
         /// The database.
         database: DatabaseId,
     },
-    /// Returns records of a feed, and may wait for them. From level 4 on.
+    /// Returns records of a feed, and may wait for them.
     Feed(Box<FeedRequest>),
-    /// As [`ShardRequest::Stats`], for several databases. Release 0.1.2 cannot read it.
+    /// As [`ShardRequest::Stats`], for several databases.
     StatsOf {
         /// The databases.
         databases: Vec<DatabaseId>,
     },
-    /// Says that the client still has a query, so that its cursors do not expire. Release 0.1.2
-    /// cannot read it.
+    /// Says that the client still has a query, so that its cursors do not expire.
     KeepCursor {
         /// The handle of the query.
         handle: u64,
     },
-    /// As [`ShardRequest::Lookups`], for replicas that need not lead. It needs level 5.
+    /// As [`ShardRequest::Lookups`], for replicas that need not lead.
     #[doc(hidden)]
     ReplicaLookups(Lookups),
-    /// A part of a resharding, from the masters. It needs level 5.
+    /// A part of a resharding, from the masters.
     Transit(Box<super::TransitRequest>),
-    /// Changes the copy of a migration. It needs level 5.
+    /// Changes the copy of a migration.
     Migrate(Box<super::MigrationBatch>),
-    /// Returns the counts from which a client computes the weights of text scores. It needs
-    /// level 5.
+    /// Returns the counts from which a client computes the weights of text scores.
     #[doc(hidden)]
     CountWords {
         /// The database.

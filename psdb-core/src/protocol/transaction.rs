@@ -215,7 +215,7 @@ pub struct Receipt {
     pub note: Bytes,
 }
 
-/// A [`Receipt::note`] that belongs to a database, and is removed with it. From level 5 on.
+/// A [`Receipt::note`] that belongs to a database, and is removed with it.
 ///
 /// Its frame has a version that no other note has.
 #[derive(Serialize, Deserialize)]
@@ -343,10 +343,10 @@ pub enum TransactionRequest {
         /// The number of the snapshot.
         handle: u64,
     },
-    /// Returns whether the shard has forgotten any outcome. From level 5 on.
+    /// Returns whether the shard has forgotten any outcome.
     HasForgotten,
     /// Queues for documents, and then keeps other writers from them for a short time. After
-    /// [`TransactionResponse::Queued`] the caller asks again, or loses its place. From level 5 on.
+    /// [`TransactionResponse::Queued`] the caller asks again, or loses its place.
     Queue {
         /// A random number of the caller.
         holder: u64,

@@ -33,10 +33,8 @@ pub mod in_process;
 pub mod leader_caller;
 mod successor;
 
-pub use crate::protocol as message;
 pub(crate) use at_once::SmallWork;
 pub use at_once::{SmallRead, SmallWrite};
-pub use leader_caller as redirect;
 
 use std::fmt::Debug;
 use std::future::Future;

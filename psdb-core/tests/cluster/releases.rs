@@ -28,7 +28,9 @@ async fn use_every_feature(cluster: &Cluster) {
     let found = old.find_all().await.expect("finds");
     let documents: Vec<Document> = found.try_collect().await.expect("reads");
     let new = client.create_database("new").shards(4).await.expect("creates");
-    new.restore_many(documents).await.expect("all nodes know restores");
+    let stored = documents.iter().map(|it| (None, it.encoded().clone())).collect();
+    let restored = new.restore_encoded(stored).await.expect("all nodes know restores");
+    assert!(restored.iter().all(Result::is_ok), "{restored:?}");
 
     client.create_database("quoted").index("\"zip.code\"").await.expect("all nodes know quotes");
     let computed = new.create_index("lambda d: d['n'] + 1").background();

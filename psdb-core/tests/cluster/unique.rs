@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use psdb_core::client::{Expiry, InsertManyError, NamedRequest};
 use psdb_core::cluster::invariants::Invariants;
+use psdb_core::codec::EncodedDocument;
 use psdb_core::env::{Env, SimDisk};
 use psdb_core::{Client, Cluster, Database, DocumentId, Error};
 use serde_json::{Value, json};
@@ -111,11 +112,15 @@ async fn many_documents_are_stored_as_single_ones_in_their_order() -> Result<(),
 
         let store = async |key: Option<NamedRequest>| {
             let all = key.map_or(all.clone(), |key| cluster.client().named(key).database("all"));
-            InsertManyError::results_of(if restores {
-                all.restore_many(&documents).await
-            } else {
-                all.insert_many(&documents).await
-            })
+            if !restores {
+                return InsertManyError::results_of(all.insert_many(&documents).await);
+            }
+            let stored = |document| {
+                let stored = EncodedDocument::from_serialize(document)?.to_stored()?;
+                let (id, stored) = stored.expect("it has metadata");
+                Ok((Some(id), stored))
+            };
+            all.restore_encoded(documents.iter().map(stored).collect::<Result<_, Error>>()?).await
         };
         let key = |is_retry| NamedRequest::new(&format!("key-{round}"), is_retry).ok();
         let has_key = below(2) == 0;

@@ -8,7 +8,7 @@ use crate::types::Result;
 
 impl Client {
     /// Returns what each worker has answered since its start. Workers that do not answer within a
-    /// second, and those before 0.1.2, are left out.
+    /// second are left out.
     ///
     /// # Errors
     ///

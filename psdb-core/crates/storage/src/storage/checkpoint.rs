@@ -36,7 +36,7 @@ use super::superblock::{self, Chain, Superblock};
 
 /// There is a sync after this many pages (2 MiB), so that the last sync has little left to write.
 const PAGES_PER_SYNC: usize = 256;
-/// The same for [`Checkpoint::write_gently`]: 128 KiB.
+/// The least for [`Checkpoint::write_beside_log`]: 128 KiB.
 const GENTLE_PAGES_PER_SYNC: usize = 16;
 
 /// What was written for a checkpoint.
@@ -88,15 +88,12 @@ impl Checkpoint {
     /// the log waits for everything that the disk has to write, so that must never be much. Takes
     /// longer than [`Checkpoint::write`]. Blocks as well.
     ///
+    /// It has the changes of this many log `entries`. The more pages one entry changes, the longer
+    /// it takes anyway. So the parts are larger then, and fewer.
+    ///
     /// # Errors
     ///
     /// As for [`Checkpoint::write`].
-    pub fn write_gently(self) -> Result<CheckpointStats, StorageError> {
-        self.write_with(GENTLE_PAGES_PER_SYNC)
-    }
-
-    /// As [`Checkpoint::write_gently`], for the changes of this many log entries. The more pages
-    /// one entry changes, the longer it takes anyway. So the parts are larger then, and fewer.
     #[doc(hidden)]
     pub fn write_beside_log(self, entries: u64) -> Result<CheckpointStats, StorageError> {
         let pages_per_entry = self.pages.len().div_ceil(entries.max(1) as usize).max(1);

@@ -50,8 +50,6 @@ pub use directory::{
 };
 pub use headroom::{Claim, DiskRoom, FileRoom, fits_above_floor};
 pub use leftovers::cut_leftovers;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use memory_tree as btree;
 pub use memory_tree::{BPlusTree, NotAscending};
 pub use page::image::{compress_as_pages, expand_pages};
 pub use pager::without_waiting;

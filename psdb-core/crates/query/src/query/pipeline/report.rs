@@ -20,7 +20,7 @@ pub struct Report {
     /// How many bytes were written to temporary files.
     #[doc(hidden)]
     pub spilled_bytes: u64,
-    /// What each step that has had rows has shown. It travels beside the report, from level 5 on.
+    /// What each step that has had rows has shown. It travels beside the report.
     #[serde(skip)]
     unseen: Vec<Unseen>,
     /// The notes of the pipelines within its steps.

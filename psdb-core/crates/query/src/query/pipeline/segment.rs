@@ -36,7 +36,7 @@ pub struct Segment {
     /// How many of the first results the following steps need.
     pub limit: Option<u64>,
     pub(super) strict: bool,
-    /// From level 5 on, where the envelope of its request has it: the fields that each step names.
+    /// The fields that each step names. They travel in the envelope of the request.
     /// The groups of `Database::group` then also ignore the order of fields.
     #[serde(skip)]
     pub named: Option<Vec<Unseen>>,
@@ -73,7 +73,6 @@ pub enum End {
     /// They are sorted by a hash of their places, with this seed.
     Shuffle(u64),
     Group(Grouping),
-    /// From level 5 on.
     Window(Box<Windowing>),
 }
 

@@ -166,12 +166,6 @@ impl Store {
         space.free() > MIN_FREE_PAGES.max(space.all / one_in)
     }
 
-    /// As [`Store::is_roomy`], but only pages count that may be written again now.
-    pub fn can_shrink(&self, one_in: u64) -> bool {
-        let space = self.space_use();
-        space.available > MIN_FREE_PAGES.max(space.all / one_in)
-    }
-
     /// Whether a snapshot is older than the last two checkpoints. It would keep the old places of
     /// the pages that a compaction replaces.
     #[doc(hidden)]
