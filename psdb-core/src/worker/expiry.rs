@@ -29,7 +29,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Task};
 use crate::protocol::{
     Commit, CommitRequest, Finding, Reads, ShardEnvelope, ShardRequest, Symptom, Target, Work,
-    WriteOp, key_of,
+    key_of,
 };
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, DatabaseView, Expiring, Response, Shard};

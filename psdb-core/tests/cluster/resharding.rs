@@ -3,7 +3,6 @@
 //!
 //! **See also:** the simulation's workload `resharding`, which adds concurrent clients and faults.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use psdb_core::cluster::invariants::Invariants;
 use psdb_core::{Cluster, Database, DocumentId, Error, Limits, lambda};
 use serde_json::json;
 
-use crate::{TIMEOUT, eventually, heal_and_check, restart_everything, three_and_three};
+use crate::{eventually, heal_and_check, restart_everything, three_and_three};
 
 const STOCK: &str = "lambda d: d['stock'] >= 0";
 

@@ -9,7 +9,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::router::RouterCore;
-use crate::types::{Address, GroupId, ShardId};
+use crate::types::{Address, ShardId};
 
 /// How many lookups ask the leaders for each shard that a majority has not confirmed. That shard
 /// has cost about as much as a lookup.

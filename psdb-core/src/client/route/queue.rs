@@ -7,7 +7,6 @@
 
 use super::router::RouterCore;
 use crate::env::Instant;
-use crate::protocol::Reads;
 use crate::protocol::shard_calls::Queue;
 use crate::types::{Result, ShardId};
 

@@ -97,19 +97,4 @@ impl Times {
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => {}
         }
     }
-
-    /// The positions as text, which [`Times::from_text`] reads.
-    pub(crate) fn to_text(&self) -> String {
-        self.places.iter().map(u32::to_string).collect::<Vec<_>>().join(" ")
-    }
-
-    /// Reads a text that [`Times::to_text`] made. Returns `None` if the text is not valid.
-    pub(crate) fn from_text(text: &str) -> Option<Times> {
-        if text.is_empty() {
-            return Some(Times::default());
-        }
-        let places: Vec<u32> =
-            text.split(' ').map(|place| place.parse().ok()).collect::<Option<_>>()?;
-        places.is_sorted().then_some(Times { places })
-    }
 }
