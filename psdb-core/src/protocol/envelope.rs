@@ -23,16 +23,14 @@ use serde::{Deserialize, Serialize};
 use super::{Framed, MasterRequest, RequestOwner, Seen, ShardRequest, TransactionRequest};
 use crate::codec::frame::{self, ENVELOPE_VERSION, FrameError};
 use crate::query::Bindings;
-use crate::query::pipeline::Unseen;
 
 const OWNER: u64 = 1;
 const BINDINGS: u64 = 1 << 1;
 const MAX_AGE: u64 = 1 << 2;
 const READ_FROM: u64 = 1 << 3;
-const NAMED_FIELDS: u64 = 1 << 4;
 const FEED_SNAPSHOT: u64 = 1 << 32;
 /// The bits that a node has to know and this release does not.
-const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM | NAMED_FIELDS);
+const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM);
 
 /// The number of the variant [`ShardRequest::Feed`].
 const FEED_VARIANT: u8 = 28;
@@ -61,10 +59,6 @@ pub struct RequestOptions {
     pub max_age: Option<Duration>,
     /// The state that a transaction or a snapshot reads.
     pub(crate) read_from: Option<ReadFrom>,
-    /// The fields that each step of a pipeline names. It gets [`ShardResponse::RecordsAndFields`].
-    ///
-    /// [`ShardResponse::RecordsAndFields`]: super::ShardResponse::RecordsAndFields
-    pub(crate) named_fields: Option<Vec<Unseen>>,
     /// A hint that a query is the snapshot of a feed. Its pages are small, and unless it is strict,
     /// it skips the documents on which its filter exceeds a limit.
     pub(crate) is_feed_snapshot: bool,
@@ -153,7 +147,6 @@ impl<R: Serialize> Serialize for Payload<'_, R> {
         }
         options.max_age.iter().try_for_each(|age| values.serialize_element(age))?;
         options.read_from.iter().try_for_each(|from| values.serialize_element(from))?;
-        options.named_fields.iter().try_for_each(|named| values.serialize_element(named))?;
         values.end()
     }
 }
@@ -165,7 +158,6 @@ fn encode<R: Serialize>(envelope: &Envelope<R>, size_bytes: usize) -> Bytes {
         bindings,
         max_age,
         read_from,
-        named_fields,
         is_feed_snapshot,
         is_only_message: _,
     } = &envelope.options;
@@ -174,7 +166,6 @@ fn encode<R: Serialize>(envelope: &Envelope<R>, size_bytes: usize) -> Bytes {
         (BINDINGS, !bindings.is_empty()),
         (MAX_AGE, max_age.is_some()),
         (READ_FROM, read_from.is_some()),
-        (NAMED_FIELDS, named_fields.is_some()),
         (FEED_SNAPSHOT, *is_feed_snapshot),
     ];
     match present.iter().filter(|(_, is_set)| *is_set).fold(0, |bits, (bit, _)| bits | bit) {
@@ -203,7 +194,6 @@ fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, FrameError> 
         bindings: has(BINDINGS).then(|| take(rest)).transpose()?.unwrap_or_default(),
         max_age: has(MAX_AGE).then(|| take(rest)).transpose()?,
         read_from: has(READ_FROM).then(|| take(rest)).transpose()?,
-        named_fields: has(NAMED_FIELDS).then(|| take(rest)).transpose()?,
         is_feed_snapshot: has(FEED_SNAPSHOT),
         is_only_message: false,
     };
@@ -292,10 +282,8 @@ mod tests {
     }
 
     #[test]
-    fn named_fields_come_before_the_hints() {
+    fn a_hint_survives_its_frame() {
         let mut envelope = count();
-        let unseen = Unseen { step: 2, fields: vec![vec!["made".into()]], ..Unseen::default() };
-        envelope.options.named_fields = Some(vec![unseen]);
         envelope.options.is_feed_snapshot = true;
         assert_eq!(ShardEnvelope::from_frame(&envelope.to_frame()), Ok(envelope));
     }

@@ -28,7 +28,7 @@ use super::{
     FeedState, IndexDefinition, LookedUp, Lookups, ReplicaLookedUp, TransactionRequest,
     TransactionResponse, Work,
 };
-use crate::query::pipeline::{Report, ShardPart, Unseen};
+use crate::query::pipeline::{Report, ShardPart};
 use crate::query::search::{ScoredWords, TextCounts};
 use crate::query::{Asked, Brief, ByPurpose, Lambda, PlanTree, Program, QuerySpec, Skipped};
 use crate::types::{
@@ -678,9 +678,6 @@ pub enum ShardResponse {
     StatsOf(Vec<Option<ShardStats>>),
     /// The answer to [`ShardRequest::KeepCursor`].
     CursorKept,
-    /// As [`ShardResponse::Records`], for a request that has named its fields.
-    #[doc(hidden)]
-    RecordsAndFields(Box<RecordPage>, Vec<Unseen>),
     /// The answer to [`ShardRequest::ReplicaLookups`].
     #[doc(hidden)]
     ReplicaLookedUp(ReplicaLookedUp),
@@ -696,9 +693,7 @@ impl ShardResponse {
     pub(crate) fn has_cursor(&self) -> bool {
         match self {
             ShardResponse::Page(page) => page.cursor.is_some(),
-            ShardResponse::Records(page) | ShardResponse::RecordsAndFields(page, _) => {
-                page.cursor.is_some()
-            }
+            ShardResponse::Records(page) => page.cursor.is_some(),
             ShardResponse::Snapshot { .. } => true,
             _ => false,
         }

@@ -73,41 +73,6 @@ pub(crate) fn unexpected(shard: ShardId) -> Error {
     Error::unexpected_response(&format!("shard {shard}"))
 }
 
-/// Begins the first steps of a pipeline.
-pub(crate) struct RunPipeline {
-    pub(crate) database: DatabaseId,
-    pub(crate) handle: u64,
-    pub(crate) part: Box<ShardPart>,
-}
-
-impl From<RunPipeline> for ShardEnvelope {
-    fn from(RunPipeline { database, handle, mut part }: RunPipeline) -> ShardEnvelope {
-        let named_fields = part.segment.named.take();
-        let request = ShardRequest::Pipeline { database, handle, part, explain: false };
-        ShardEnvelope {
-            request,
-            options: RequestOptions { named_fields, ..RequestOptions::default() },
-        }
-    }
-}
-
-impl ShardCall for RunPipeline {
-    type Response = Box<RecordPage>;
-
-    fn response(from: ShardId, message: ShardResponse) -> Result<Box<RecordPage>> {
-        match message {
-            ShardResponse::Records(page) => Ok(page),
-            ShardResponse::RecordsAndFields(mut page, unseen) => {
-                for step in &unseen {
-                    page.report.add_unseen(step);
-                }
-                Ok(page)
-            }
-            _ => Err(unexpected(from)),
-        }
-    }
-}
-
 macro_rules! calls {
     ($(
         $name:ident { $($field:ident: $type:ty),* } = $request:expr;
@@ -154,6 +119,9 @@ calls! {
     Explain { database: DatabaseId, handle: u64, query: super::Query, analyze: bool }
         = ShardRequest::Explain { database, handle, query, analyze };
         -> PlanTree { ShardResponse::Explained(tree) => tree }
+    RunPipeline { database: DatabaseId, handle: u64, part: Box<ShardPart> }
+        = ShardRequest::Pipeline { database, handle, part, explain: false };
+        -> Box<RecordPage> { ShardResponse::Records(page) => page }
     ExplainPipeline { database: DatabaseId, handle: u64, part: Box<ShardPart> }
         = ShardRequest::Pipeline { database, handle, part, explain: true };
         -> PlanTree { ShardResponse::Explained(tree) => tree }

@@ -121,7 +121,7 @@ impl Core {
         running: Running,
         replica: &Group<Shard>,
         state: ShardView,
-        Envelope { mut request, options }: ShardEnvelope,
+        Envelope { request, options }: ShardEnvelope,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
@@ -129,9 +129,6 @@ impl Core {
         drop(state);
 
         let programs = BoundPrograms::new(&self.programs, options.bindings);
-        if let ShardRequest::Pipeline { part, .. } = &mut request {
-            part.segment.named = options.named_fields;
-        }
 
         let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query);
         if let Some(answer) = answer_fast(&request, &programs, &run) {
@@ -298,14 +295,9 @@ impl Core {
         let (records, run) = self.cursors.in_turn(&running, work).await?;
 
         let report = run.report();
-        let unseen = run.reports_fields().then(|| report.unseen().to_vec());
         let rest = Some(run).filter(|run| !run.is_finished());
         let cursor = rest.map(|run| self.cursors.keep(running, Work::Pipeline(run))).transpose()?;
-        let page = Box::new(RecordPage { records, cursor, report });
-        Ok(match unseen {
-            Some(unseen) => ShardResponse::RecordsAndFields(page, unseen),
-            None => ShardResponse::Records(page),
-        })
+        Ok(ShardResponse::Records(Box::new(RecordPage { records, cursor, report })))
     }
 
     async fn explain(

@@ -505,7 +505,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
     let queue = TransactionRequest::Queue { holder: 1, documents, time, drains: false };
     // A part of a pipeline has no public fields. This one has no steps.
     let end = serde_json::json!([{"number": 0, "prefix": ""}, "Pass"]);
-    let segment = serde_json::json!({"steps": [], "end": end, "strict": false});
+    let segment = serde_json::json!({"steps": [], "end": end, "strict": false, "named": []});
     let part = serde_json::json!({"segment": segment, "hidden": [], "deny_full_scan": false});
     let part = serde_json::from_value(part).expect("these are its fields");
     let change = DocumentChange {

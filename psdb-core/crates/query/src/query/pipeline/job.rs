@@ -111,7 +111,7 @@ struct Pass<'p> {
 impl Job {
     pub(super) fn new(segment: &Segment, env: &Env) -> Job {
         let watch = |position: usize| {
-            let unseen = segment.named.as_ref().and_then(|named| named.get(position));
+            let unseen = segment.named.get(position);
             Watch { unseen: unseen.cloned().unwrap_or_default(), has_rows: false }
         };
         let state = |position| StepState {
@@ -129,7 +129,7 @@ impl Job {
             key: Vec::new(),
             unnested: (0, 0),
             builder: Builder::default(),
-            grouper: Grouper::new(env.sort_memory_bytes(), segment.named.is_some()),
+            grouper: Grouper::new(env.sort_memory_bytes()),
             recorder: Recorder::new(&segment.end.1),
             sorter: Sorter::new(env, segment.limit),
         };

@@ -280,11 +280,6 @@ impl<S: Source> PartRun<S> {
         self.job.report()
     }
 
-    /// Whether its client has asked for [`Report::unseen`].
-    pub fn reports_fields(&self) -> bool {
-        self.segment.named.is_some()
-    }
-
     /// About how many bytes it keeps in memory until its next page.
     pub fn kept_bytes(&self) -> u64 {
         let stream = self.stream.as_ref().map_or(0, |stream| {

@@ -86,8 +86,8 @@ impl Plan {
         // These need all records, however few of their results are needed.
         let needs_all = matches!(end.1, End::Group(_) | End::Window(_));
         let limit = if needs_all { None } else { self.needed() };
-        let mut segment = Segment { steps, end, limit, strict: self.strict, named: None };
-        segment.named = Some(segment.named_fields());
+        let mut segment = Segment { steps, end, limit, strict: self.strict, named: Vec::new() };
+        segment.named = segment.named_fields();
         segment
     }
 

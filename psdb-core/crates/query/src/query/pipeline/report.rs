@@ -20,8 +20,7 @@ pub struct Report {
     /// How many bytes were written to temporary files.
     #[doc(hidden)]
     pub spilled_bytes: u64,
-    /// What each step that has had rows has shown. It travels beside the report.
-    #[serde(skip)]
+    /// What each step that has had rows has shown.
     unseen: Vec<Unseen>,
     /// The notes of the pipelines within its steps.
     #[serde(skip)]

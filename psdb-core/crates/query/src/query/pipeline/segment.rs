@@ -36,10 +36,8 @@ pub struct Segment {
     /// How many of the first results the following steps need.
     pub limit: Option<u64>,
     pub(super) strict: bool,
-    /// The fields that each step names. They travel in the envelope of the request.
-    /// The groups of `Database::group` then also ignore the order of fields.
-    #[serde(skip)]
-    pub named: Option<Vec<Unseen>>,
+    /// The fields that each step names.
+    pub(super) named: Vec<Unseen>,
 }
 
 /// Names a step in errors and in counts.

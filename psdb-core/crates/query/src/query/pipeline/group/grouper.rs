@@ -29,8 +29,6 @@ const STEP_BYTES: usize = 64;
 /// The groups that are in memory.
 pub(in crate::query::pipeline) struct Grouper {
     memory_bytes: usize,
-    /// Whether all shards ignore the order of fields in the keys of `Database::group`.
-    ignores_order: bool,
     bytes: usize,
     /// The position of each group among the heads, by its keys.
     positions: HashMap<Box<[u8]>, usize>,
@@ -49,10 +47,9 @@ struct Adding<'a> {
 }
 
 impl Grouper {
-    pub(in crate::query::pipeline) fn new(memory_bytes: usize, ignores_order: bool) -> Grouper {
+    pub(in crate::query::pipeline) fn new(memory_bytes: usize) -> Grouper {
         Grouper {
             memory_bytes,
-            ignores_order,
             bytes: 0,
             positions: HashMap::new(),
             heads: Vec::new(),
@@ -72,11 +69,7 @@ impl Grouper {
     ) -> Flow {
         self.key.clear();
         for (_, call) in &grouping.keys {
-            if grouping.keeps_nulls && !self.ignores_order {
-                call.write_key(row.value, meter, &mut self.key)?;
-            } else {
-                call.write_identity(row.value, meter, &mut self.key)?;
-            }
+            call.write_identity(row.value, meter, &mut self.key)?;
         }
         meter.copied(self.key.len() + STEP_BYTES * grouping.measures.len())?;
         let known = match grouping.keys.len() {
