@@ -4,7 +4,7 @@
 //! where they have the same documents, on any replica. A client that has a block already gets only
 //! its digest.
 //!
-//! **See also:** `worker::backup` cuts the blocks, `client::backup::save` stores them.
+//! **See also:** `worker::read::backup` cuts the blocks, `client::backup::save` stores them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,8 @@
 //! The log gets only the result, as a [`super::Commit`]. So no replica evaluates a patch while it
 //! applies an entry.
 //!
-//! **See also:** `worker::changes`, which computes them; `client::write::claim`, which sends them.
+//! **See also:** `worker::write::changes`, which computes them; `client::write::claim`, which sends
+//! them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -11,8 +11,8 @@
 //! Each part is an enum, or a list of enums. So a later level adds variants, and needs no new
 //! message.
 //!
-//! **See also:** `shard::write` applies commits, `worker::changes` and `worker::many` plan them,
-//! `client::write` sends them.
+//! **See also:** `shard::write` applies commits, `worker::write::changes` and `worker::write::many`
+//! plan them, `client::write` sends them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! What a surviving worker asks the masters, so that it can continue shards alone.
 //!
-//! **See also:** `worker::survivor`, which asks; `master::recovery::shards`, which decides.
+//! **See also:** `worker::upkeep::survivor`, which asks; `master::recovery::shards`, which decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 

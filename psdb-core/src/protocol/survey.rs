@@ -1,6 +1,6 @@
 //! What a surviving master asks the workers, so that it can continue the cluster.
 //!
-//! **See also:** `master::recovery`, which asks; `worker::recovery_fence`, which answers.
+//! **See also:** `master::recovery`, which asks; `worker::upkeep::recovery_fence`, which answers.
 
 use std::collections::BTreeMap;
 

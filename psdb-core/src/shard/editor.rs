@@ -3,7 +3,7 @@
 //!
 //! Invariant: what a lambda returns is checked like a document of a user.
 //!
-//! **See also:** `worker::changes` and `worker::many`, which choose the documents.
+//! **See also:** `worker::write::changes` and `worker::write::many`, which choose the documents.
 
 use super::write::check_next_version;
 use super::{check_limits, holds, unset};

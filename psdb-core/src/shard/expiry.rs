@@ -6,7 +6,8 @@
 //!
 //! Invariant: a command deletes only documents that are due, and none that a transaction locks.
 //!
-//! **See also:** `worker::expiry`, which proposes the commands; `query::time_field` for the times.
+//! **See also:** `worker::upkeep::expiry`, which proposes the commands; `query::time_field` for the
+//! times.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};

@@ -15,7 +15,7 @@
 //! Invariant: older definitions never replace newer ones. A command with a lower version than the
 //! last one is late, and does nothing.
 //!
-//! **See also:** `worker/index_builder.rs`, which proposes the batches.
+//! **See also:** `worker/upkeep/index_builder.rs`, which proposes the batches.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! is only prepared here was decided before that, so it does not hold these steps up: its writes to
 //! such a database are dropped, and its other writes are decided as usual.
 //!
-//! **See also:** `worker::survivor`, which puts the command into the log.
+//! **See also:** `worker::upkeep::survivor`, which puts the command into the log.
 
 use super::{Command, Response, Shard};
 use crate::raft::{Position, StateError, StateMachine as _};

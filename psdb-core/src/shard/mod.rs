@@ -570,7 +570,7 @@ impl StateMachine for Shard {
         Ok(response)
     }
 
-    /// The proposer has checked the encoding of the bodies (`worker::commits`).
+    /// The proposer has checked the encoding of the bodies (`worker::write::commits`).
     fn apply_checked(
         &mut self,
         trees: &mut Store,

@@ -10,7 +10,7 @@
 //! **Not supported:** several values of one document. It is refused if a path leads into an array.
 //!
 //! **See also:** `client::transaction::claims`, which takes claims;
-//! `worker::transactions::dead_claims`, which removes dead ones.
+//! `worker::write::transactions::dead_claims`, which removes dead ones.
 
 use std::hash::Hasher as _;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 //! They borrow their parts, and have no request id: they are never lost or repeated. A worker may
 //! decline each of them, and the client then sends a message.
 //!
-//! **See also:** `worker::small_writes` and `worker::transactions::requests`, which answer them.
+//! **See also:** `worker::write::small_writes` and `worker::write::transactions::requests`, which
+//! answer them.
 
 use crate::protocol::{Commit, DocumentChange, Expected, Seen, TransactionPart};
 use crate::query::BoundPrograms;

@@ -10,6 +10,9 @@
 //! while no master is available. It starts the replicas in its log when the masters have accepted
 //! this start of the worker.
 //!
+//! `service` decodes a request, and hands it to `read` or `write`. `upkeep` has the heartbeat, the
+//! replicas and the work in the background. The header of each tells what happens in order.
+//!
 //! Invariants:
 //! 1. A worker creates the group of a shard only if the masters have accepted its directory, and
 //!    with the members of the masters' placement.
@@ -26,37 +29,10 @@
 //! **See also:** `master::placement` decides which worker holds which replica.
 
 mod activity;
-mod backup;
-mod changes;
-mod commits;
-mod compaction;
-mod constraint_audit;
-mod constraints;
-mod cursors;
-mod expiry;
-mod fast_path;
-mod feed;
-mod fence;
-mod heartbeat;
-mod index_builder;
-mod intent_wait;
-mod long_poll;
-mod lookups;
-mod many;
-mod queries;
-mod query_bounds;
-mod recovery_fence;
-mod replicas;
+mod read;
 mod service;
-mod slow_queries;
-mod small_writes;
-mod stale;
-mod stopped;
-mod survivor;
-mod transactions;
-mod transit;
-mod unused;
-mod wait_queues;
+mod upkeep;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,25 +58,27 @@ use crate::transport::{
 use crate::types::{
     Address, DatabaseId, DocumentId, Error, GroupId, LogIndex, NodeId, Result, ShardId,
 };
+pub use read::feed::FeedFigures;
+pub use read::query_bounds::QueryBounds;
 #[doc(hidden)]
-pub use constraint_audit::{ConstraintAudit, UnsoundConstraint};
-pub use expiry::ExpiryFigures;
-pub use feed::FeedFigures;
-pub use query_bounds::QueryBounds;
-pub use stopped::{StoppedReplica, StoppedWorker};
-pub use transactions::TransactionFigures;
+pub use upkeep::constraint_audit::{ConstraintAudit, UnsoundConstraint};
+pub use upkeep::expiry::ExpiryFigures;
+pub use upkeep::stopped::{StoppedReplica, StoppedWorker};
+pub use write::transactions::TransactionFigures;
 
-use changes::Changes;
-use commits::LocalWrites;
-use cursors::Cursors;
-use expiry::Expiry;
-use feed::Feeds;
-use intent_wait::IntentWait;
-use replicas::{Failure, Replicas};
-use slow_queries::SlowQueries;
-use stale::Freshness;
-use transactions::Transactions;
-use wait_queues::WaitQueues;
+use read::cursors::Cursors;
+use read::fast_path;
+use read::feed::Feeds;
+use read::slow_queries::SlowQueries;
+use read::stale::Freshness;
+use upkeep::expiry::Expiry;
+use upkeep::replicas::{Failure, Replicas};
+use upkeep::{compaction, expiry, heartbeat, index_builder, recovery_fence};
+use write::changes::Changes;
+use write::commits::LocalWrites;
+use write::intent_wait::IntentWait;
+use write::transactions::{self, Transactions};
+use write::wait_queues::WaitQueues;
 
 /// How long a shutdown waits for the worker's own tasks.
 const DUTIES_TIMEOUT: Duration = Duration::from_secs(2);

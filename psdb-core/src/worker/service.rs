@@ -2,8 +2,7 @@
 //!
 //! A read waits for the read barrier and then reads a snapshot.
 //!
-//! **See also:** `commits` answers writes, `queries` runs queries, `lookups` answers short reads
-//! on several shards.
+//! **See also:** `read` and `write` for the steps of each.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
-use super::expiry::Caller;
-use super::fast_path::run_fast;
-use super::intent_wait::still_locked;
-use super::wait_queues::QueuePlace;
+use super::read::fast_path::run_fast;
+use super::upkeep::expiry::Caller;
+use super::write::intent_wait::still_locked;
+use super::write::wait_queues::QueuePlace;
 use crate::codec::{EncodedDocument, frame};
 use crate::env::Instant;
 use crate::protocol::{
@@ -207,7 +206,7 @@ impl Core {
                 Box::pin(self.stats_of((shard, replica), databases, timeout)).await
             }
             ShardRequest::IndexRoom { database } => {
-                Box::pin(super::index_builder::check_room(replica, database, timeout)).await
+                Box::pin(super::upkeep::index_builder::check_room(replica, database, timeout)).await
             }
             ShardRequest::ReadIndex => {
                 // `status` asks this, and a new shard is ready only with all its features.

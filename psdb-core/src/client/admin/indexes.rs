@@ -5,8 +5,8 @@
 //! ready. The index is also built when the caller stops waiting, or does not wait at all
 //! ([`CreateIndex::background`]).
 //!
-//! **See also:** `query::plan` for which queries use an index, `worker::index_builder` for building
-//! one.
+//! **See also:** `query::plan` for which queries use an index, `worker::upkeep::index_builder` for
+//! building one.
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! A snapshot of one shard, as a backup reads it.
 //!
-//! **See also:** `worker::backup`, which keeps the snapshot.
+//! **See also:** `worker::read::backup`, which keeps the snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,7 @@
 //! The replica continues with its snapshot even if another replica becomes the leader meanwhile.
 //! The answer is still correct: it shows a state of some moment after the query began.
 //!
-//! **See also:** `router` finds replicas and leaders; `worker::long_poll` is the other half.
+//! **See also:** `router` finds replicas and leaders; `worker::read::long_poll` is the other half.
 
 use std::time::Duration;
 

@@ -10,7 +10,7 @@
 //! Invariant: a read has the same result as a lookup as alone. A round returns no errors, and does
 //! not repeat anything: a part without a confirmed answer is sent again by itself.
 //!
-//! **See also:** `lookup_round` sends the requests, `worker::lookups` answers them.
+//! **See also:** `lookup_round` sends the requests, `worker::read::lookups` answers them.
 
 use std::time::Duration;
 

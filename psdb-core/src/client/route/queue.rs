@@ -3,7 +3,7 @@
 //! The caller keeps its place only while it asks. So the places of a client that has died end
 //! together, and not one after the other.
 //!
-//! **See also:** `worker::wait_queues`.
+//! **See also:** `worker::write::wait_queues`.
 
 use super::router::RouterCore;
 use crate::env::Instant;

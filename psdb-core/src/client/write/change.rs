@@ -4,7 +4,7 @@
 //! If another write comes in between, the leader plans again. So neither the client nor the caller
 //! needs a loop.
 //!
-//! **See also:** `worker::changes`.
+//! **See also:** `worker::write::changes`.
 
 use std::pin::pin;
 

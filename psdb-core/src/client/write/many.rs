@@ -16,7 +16,7 @@
 //!
 //! **Not supported:** all or nothing. Readers see some documents changed before the others.
 //!
-//! **See also:** `worker::many`, which makes the steps.
+//! **See also:** `worker::write::many`, which makes the steps.
 
 use std::sync::Arc;
 

@@ -17,7 +17,7 @@
 //! 3. A master ends permanently when it learns that a worker follows a later generation. A leader
 //!    asks the workers that send it no heartbeats.
 //!
-//! **See also:** `shards`, `worker::recovery_fence`, `raft::home::survivor`,
+//! **See also:** `shards`, `worker::upkeep::recovery_fence`, `raft::home::survivor`,
 //! `metadata::resumption`.
 
 mod constraints;

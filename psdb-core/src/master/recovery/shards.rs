@@ -10,7 +10,7 @@
 //! 2. No worker that answers is given up.
 //! 3. A shard is granted to one survivor, and a repeated request gets the same shards.
 //!
-//! **See also:** `worker::survivor`, `metadata::lost_workers`.
+//! **See also:** `worker::upkeep::survivor`, `metadata::lost_workers`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

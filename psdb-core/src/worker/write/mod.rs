@@ -1,0 +1,25 @@
+//! Writes on a worker: how a request becomes an entry in the log of a shard.
+//!
+//! A write takes these steps on the leader, in this order:
+//!
+//! 1. `commits` checks it as far as that is possible without the documents.
+//! 2. It waits while another writer has its turn on one of its documents (`wait_queues`).
+//! 3. If it depends on the documents, the leader plans it: `changes` for one document, `many` for
+//!    all matches of a lambda. The plan is commits, with the condition that what it has read is
+//!    unchanged.
+//! 4. The commits are proposed as one entry, and every replica applies it (`shard::write`).
+//! 5. If the entry meets the lock of a prepared transaction, it changes nothing. The write waits
+//!    for that transaction (`intent_wait`), and begins again.
+//!
+//! `small_writes` takes the usual course of these steps without a message, for an embedded
+//! database. `transactions` votes on the parts of transactions and finishes them. `transit`
+//! carries out the steps with which the masters move a database to other shards.
+
+pub(super) mod changes;
+pub(super) mod commits;
+pub(super) mod intent_wait;
+pub(super) mod many;
+pub(super) mod small_writes;
+pub(super) mod transactions;
+pub(super) mod transit;
+pub(super) mod wait_queues;
