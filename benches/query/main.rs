@@ -3,8 +3,8 @@
 //!
 //! - `psdb`: an embedded database in a folder. Queries go through its client, as in an application.
 //!   A scan uses all cores.
-//! - `psdb, one thread`: the same lambdas on encoded documents in memory, through `query::count`
-//!   and `query::group`, without shards, storage or client.
+//! - `psdb, one thread`: the same lambdas on encoded documents in memory, through `query::count`,
+//!   without shards, storage or client.
 //! - `sqlite, text` and `sqlite, binary`: tables in memory, with JSON texts and with SQLite's
 //!   binary JSON. The faster one is the rival. SQLite runs a query on one thread.
 //!

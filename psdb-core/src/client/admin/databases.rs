@@ -257,8 +257,10 @@ impl Client {
         for (answer, places) in join_all(asked).await.into_iter().zip(places.values()) {
             let mut parts = match answer {
                 Ok(parts) => parts.into_iter(),
-                // A database was deleted, and its permission with it.
-                Err(Error::PermissionDenied { .. }) => Vec::new().into_iter(),
+                // A database has moved to another cluster, or was deleted with its permission.
+                Err(Error::NotReady { .. } | Error::PermissionDenied { .. }) => {
+                    Vec::new().into_iter()
+                }
                 Err(error) => return Err(error),
             };
             for place in places {
