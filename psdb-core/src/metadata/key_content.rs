@@ -70,7 +70,7 @@ impl KeyContent {
     /// Whether a write with this content may be a retry of `first`.
     ///
     /// Hashes with different salts say nothing about their passwords. So all attempts of a key use
-    /// one salt (`Client::password_salt`), except those of clients of release 0.1.2.
+    /// one salt (`Client::password_salt`).
     pub(crate) fn repeats(self, first: KeyContent) -> bool {
         let passwords = self.password.zip(first.password);
         let is_other_password = passwords.is_some_and(|(a, b)| a.salt == b.salt && a != b);
@@ -83,5 +83,26 @@ impl SaltedPassword {
     fn of(hash: &str) -> SaltedPassword {
         let salt = hash.rsplit_once('$').map_or(hash, |(salt, _)| salt);
         SaltedPassword { salt: digest::hash(salt.as_bytes()), whole: digest::hash(hash.as_bytes()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a retry has the content that an earlier release has stored.
+
+    use super::*;
+
+    /// The stored hashes have the positions of these variants, and of those before them.
+    #[test]
+    fn a_request_with_a_key_keeps_its_position() {
+        let (request, name, id) = (NO_ID, String::new, crate::types::DatabaseId(1));
+        let (known, wanted) = (Vec::new(), Vec::new());
+        for (request, position) in [
+            (MasterRequest::Redefine { request, database: name(), known, wanted }, 29),
+            (MasterRequest::DeleteDatabaseById { request, name: name(), id }, 41),
+            (MasterRequest::ReserveKey { request, database: name(), content: 0 }, 42),
+        ] {
+            assert_eq!(frame::unchecked_payload(&frame::encode(&request))[0], position);
+        }
     }
 }

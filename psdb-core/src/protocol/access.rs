@@ -479,7 +479,6 @@ impl MasterRequest {
             MasterRequest::Access(AccessRequest::List) => (Operation::ListUsers, ""),
             MasterRequest::Access(AccessRequest::Save) => (Operation::BackupUsers, ""),
             MasterRequest::Access(AccessRequest::Change { change, .. }) => change.operation(),
-            MasterRequest::Owned { request, .. } => return request.operation(),
             MasterRequest::Heartbeat(_)
             | MasterRequest::Introduce(_)
             | MasterRequest::Survey { .. }
@@ -552,11 +551,8 @@ impl ShardRequest {
         let to_read = |reads: &Reads| (Operation::Get, reads.database);
         let to_write = |writes: &Writes| (operation_of_commits(&writes.commits), writes.database);
         match &**request {
-            TransactionRequest::Read { seen, .. } => seen.reads.iter().map(to_read).collect(),
-            TransactionRequest::Hold { documents, .. }
-            | TransactionRequest::Queue { documents, .. } => {
-                documents.iter().map(to_read).collect()
-            }
+            TransactionRequest::Read { seen } => seen.reads.iter().map(to_read).collect(),
+            TransactionRequest::Queue { documents, .. } => documents.iter().map(to_read).collect(),
             TransactionRequest::Prepare { part, .. } => part
                 .writes
                 .iter()
@@ -591,27 +587,22 @@ impl ShardRequest {
 
     fn part_of(&self) -> Option<(Operation, Subject)> {
         let (operation, database) = match self {
-            ShardRequest::Write { database, operations, .. } => {
-                (operation_of_writes(operations), database)
-            }
             ShardRequest::Commit(CommitRequest {
                 database,
                 work: Work::Commits { commits, .. },
                 ..
             }) => (operation_of_commits(commits), database),
-            ShardRequest::Change { database, .. }
-            | ShardRequest::Commit(CommitRequest { database, .. }) => (Operation::Update, database),
+            ShardRequest::Commit(CommitRequest { database, .. }) => (Operation::Update, database),
             ShardRequest::Get { database, .. } | ShardRequest::GetFirst { database, .. } => {
                 (Operation::Get, database)
             }
-            ShardRequest::Query { database, .. }
-            | ShardRequest::Select { database, .. }
-            | ShardRequest::CountWords { database, .. } => (Operation::Query, database),
+            ShardRequest::Query { database, .. } | ShardRequest::CountWords { database, .. } => {
+                (Operation::Query, database)
+            }
             // The worker only reads, and only from this database, whatever the lookups say.
             ShardRequest::Lookups(lookups) | ShardRequest::ReplicaLookups(lookups) => {
                 (Operation::Query, &lookups.database)
             }
-            ShardRequest::Group { database, .. } => (Operation::Group, database),
             // The documents of a join are a part of the request, so the worker reads no others.
             ShardRequest::Pipeline { database, .. } => (Operation::Pipeline, database),
             ShardRequest::Count { database, .. } => (Operation::Count, database),
@@ -632,9 +623,6 @@ impl ShardRequest {
             }
             // The search reads all documents, also where full scans are denied.
             ShardRequest::Constraint { database, .. } => (Operation::SetRule, database),
-            ShardRequest::Stale { request, .. }
-            | ShardRequest::Owned { request, .. }
-            | ShardRequest::Bound { request, .. } => return request.part_of(),
             ShardRequest::NextPage { handle, .. }
             | ShardRequest::CloseCursor { handle }
             | ShardRequest::KeepCursor { handle } => {
@@ -642,10 +630,6 @@ impl ShardRequest {
             }
             ShardRequest::Transaction(request) => {
                 let operation = match &**request {
-                    TransactionRequest::Read { request: Some(request), .. }
-                    | TransactionRequest::At { request: Some(request), .. } => {
-                        return request.part_of();
-                    }
                     TransactionRequest::Inquire { .. } | TransactionRequest::Undecided => {
                         return None;
                     }
@@ -677,8 +661,7 @@ impl ShardRequest {
             | ShardRequest::EnsureIndexes { .. }
             | ShardRequest::Reconfigure { .. }
             | ShardRequest::HandOver { .. }
-            | ShardRequest::Transit(_)
-            | ShardRequest::TakeOver => return None,
+            | ShardRequest::Transit(_) => return None,
         };
         Some((operation, Subject::Database(*database)))
     }
@@ -692,13 +675,10 @@ fn role_for(operation: Operation) -> Role {
     }
 }
 
-fn operation_of_commits(commits: &[Commit]) -> Operation {
-    operation_of_writes(commits.iter().flat_map(|commit| &commit.mutations))
-}
-
 /// Versions and times are not for writers, so a write with them is a restore.
-fn operation_of_writes<'w>(writes: impl IntoIterator<Item = &'w WriteOp>) -> Operation {
-    if writes.into_iter().any(WriteOp::is_restore) { Operation::Restore } else { Operation::Update }
+fn operation_of_commits(commits: &[Commit]) -> Operation {
+    let mut writes = commits.iter().flat_map(|commit| &commit.mutations);
+    if writes.any(WriteOp::is_restore) { Operation::Restore } else { Operation::Update }
 }
 
 #[cfg(test)]
@@ -715,8 +695,10 @@ mod tests {
             RequestId { client: ClientId(1), sequence: 1, settled_below: 1, observed: LogIndex(0) };
         let database = DatabaseId(7);
         let need = |last| {
-            let operations = vec![WriteOp::Delete { id: "a".into(), if_version: None }, last];
-            ShardRequest::Write { request, database, operations }.need()
+            let mutations = vec![WriteOp::Delete { id: "a".into(), if_version: None }, last];
+            let commits = vec![Commit { conditions: Vec::new(), mutations }];
+            let work = Work::Commits { commits, keeps_ids: false };
+            ShardRequest::Commit(CommitRequest { request, database, content: None, work }).need()
         };
         let insert = WriteOp::Insert { id: "b".into(), body: bytes::Bytes::new() };
         assert_eq!(need(insert), ShardNeed::Database(Role::Write, database));

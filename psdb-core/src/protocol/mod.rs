@@ -14,6 +14,7 @@ mod commit;
 mod compaction;
 mod constraint;
 mod definition;
+mod definition_marks;
 mod envelope;
 mod feed;
 mod feed_record;
@@ -27,7 +28,6 @@ mod migration;
 mod node_check;
 mod operation;
 mod owner;
-pub(crate) mod previous;
 mod problem;
 mod release;
 mod resharding;
@@ -46,7 +46,7 @@ pub use access::{
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use activity::{SlowQuery, WorkerActivity};
 pub use backup::{DatabaseTotals, DocumentBlock};
-pub use change::{ChangeOutcome, ChangedDocument, DocumentChange, Edit, Fields, Returned, Target};
+pub use change::{DocumentChange, Edit, Fields, Returned, Target};
 pub(crate) use commit::KEPT_DOCUMENT_BYTES;
 pub use commit::{
     Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,
@@ -80,8 +80,7 @@ pub use migration::{MigrationBatch, MigrationMark, MigrationPhase};
 pub use node_check::NodeCheck;
 pub(crate) use node_check::{FilesCheck, ReplicaCheck};
 pub use operation::{Effect, LimitClass, Operation};
-pub use owner::{RequestOwner, UserKey};
-pub use previous::requests::Ownable;
+pub use owner::{Ownable, RequestOwner, UserKey};
 pub use problem::ProblemKind;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use problem::{Finding, Symptom};
@@ -93,9 +92,8 @@ pub use resharding::{
 pub(crate) use resharding::{LEFT_VERSION, check_shard_count, next_feed};
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
-    After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, RecordPage,
-    Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
-    WriteReceipt, Written,
+    After, IndexState, IndexStatus, Order, Page, Query, RecordPage, Row, ShardRequest,
+    ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt, Written,
 };
 pub use shard_recovery::{Grant, KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
 pub(crate) use shard_recovery::{KnownDefinitions, SurvivingContent};

@@ -24,16 +24,13 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
-    ChangeOutcome, Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse,
-    DocumentChange, FeedPage, FeedRequest, FeedState, IndexDefinition, LookedUp, Lookups,
-    ReplicaLookedUp, RequestOwner, TransactionRequest, TransactionResponse, Work,
+    Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse, FeedPage, FeedRequest,
+    FeedState, IndexDefinition, LookedUp, Lookups, ReplicaLookedUp, TransactionRequest,
+    TransactionResponse, Work,
 };
-use crate::query::pipeline::{Report, ShardPart, Unseen};
+use crate::query::pipeline::{Report, ShardPart};
 use crate::query::search::{ScoredWords, TextCounts};
-use crate::query::{
-    Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec,
-    Skipped,
-};
+use crate::query::{Asked, Brief, ByPurpose, Lambda, PlanTree, Program, QuerySpec, Skipped};
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
     Value,
@@ -61,15 +58,6 @@ pub enum ShardRequest {
         /// Its id.
         database: DatabaseId,
     },
-    /// Writes documents of one database, in order. Each operation succeeds or fails by itself.
-    Write {
-        /// Makes a repeated request apply once.
-        request: RequestId,
-        /// The database.
-        database: DatabaseId,
-        /// The operations.
-        operations: Vec<WriteOp>,
-    },
     /// Reads documents by id; linearizable.
     Get {
         /// The database.
@@ -86,29 +74,7 @@ pub enum ShardRequest {
         /// The query.
         query: Query,
     },
-    /// Groups documents. The results are linearizable at its start.
-    Group {
-        /// The database.
-        database: DatabaseId,
-        /// A random number with which the query can be stopped.
-        handle: u64,
-        /// The documents to group, and how to group them.
-        grouping: GroupQuery,
-    },
-    /// Returns the ids and versions of the documents that a lambda matches; linearizable.
-    Select {
-        /// The database.
-        database: DatabaseId,
-        /// A random number with which the query can be stopped.
-        handle: u64,
-        /// The lambda.
-        filter: String,
-        /// The documents to select from.
-        among: Among,
-        /// Whether to refuse a query that has to read every document.
-        deny_full_scan: bool,
-    },
-    /// Returns the next page of a query or of groups, or waits for an answer that takes long.
+    /// Returns the next page of a query or a pipeline, or waits for an answer that takes long.
     NextPage {
         /// The handle of the query.
         handle: u64,
@@ -166,14 +132,6 @@ pub enum ShardRequest {
     },
     /// Returns the last applied index of the group. The leader answers it after its read barrier.
     ReadIndex,
-    /// The option `max_age` of an envelope, as release 0.1.2 sends it.
-    Stale {
-        /// How old the answer may be.
-        max_age: Duration,
-        /// The read.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<ShardRequest>,
-    },
     /// Takes the next step towards exactly these members of the shard's group. The masters repeat
     /// this request until it is done.
     Reconfigure {
@@ -188,8 +146,6 @@ pub enum ShardRequest {
         /// Its number in Raft.
         to: NodeId,
     },
-    /// Only leaders before release 0.1.2 send this. It is refused.
-    TakeOver,
     /// Returns an index up to which everything had been applied `age` ago. The leader answers it.
     IndexBefore {
         /// How long ago.
@@ -216,15 +172,6 @@ pub enum ShardRequest {
         /// documents.
         known: Vec<(DatabaseId, u64)>,
     },
-    /// Changes one document. The leader computes the change.
-    Change {
-        /// Makes a repeated request apply once.
-        request: RequestId,
-        /// The database.
-        database: DatabaseId,
-        /// The change.
-        change: DocumentChange,
-    },
     /// As [`ShardRequest::Get`], but the answer ends after the document with which it reaches
     /// 1 MiB.
     GetFirst {
@@ -233,42 +180,23 @@ pub enum ShardRequest {
         /// The ids. The documents are returned in this order.
         ids: Vec<DocumentId>,
     },
-    /// The option `owner` of an envelope, as release 0.1.2 sends it.
-    Owned {
-        /// Who sends the write.
-        owner: RequestOwner,
-        /// The write.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<ShardRequest>,
-    },
     /// Returns the level of the group.
     Level,
-    /// Writes documents. From level 4 on it takes the place of [`ShardRequest::Write`],
-    /// [`ShardRequest::Select`] and [`ShardRequest::Change`].
+    /// Writes documents.
     Commit(CommitRequest),
-    /// The option `bindings` of an envelope, as release 0.1.2 sends it.
-    Bound {
-        /// The values of the parameters.
-        bindings: Box<Bindings>,
-        /// [`ShardRequest::Query`], [`ShardRequest::Count`], [`ShardRequest::Group`] or
-        /// [`ShardRequest::Explain`].
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Box<ShardRequest>,
-    },
-    /// Short reads on all shards of the worker, from level 4 on. The message may name any group
+    /// Short reads on all shards of the worker. The message may name any group
     /// that has a replica there.
     Lookups(Lookups),
-    /// A request of a transaction or a snapshot, from level 4 on.
+    /// A request of a transaction or a snapshot.
     Transaction(Box<TransactionRequest>),
-    /// A question about the constraints of a database, from level 4 on.
+    /// A question about the constraints of a database.
     Constraint {
         /// The database.
         database: DatabaseId,
         /// The question.
         request: ConstraintRequest,
     },
-    /// Starts the first steps of a pipeline. The results are linearizable at its start. From level
-    /// 4 on it takes the place of [`ShardRequest::Group`].
+    /// Starts the first steps of a pipeline. The results are linearizable at its start.
     Pipeline {
         /// The database.
         database: DatabaseId,
@@ -287,33 +215,31 @@ pub enum ShardRequest {
         /// The database.
         database: DatabaseId,
     },
-    /// Returns the state of the feed of a database; linearizable. From level 4 on.
+    /// Returns the state of the feed of a database; linearizable.
     FeedState {
         /// The database.
         database: DatabaseId,
     },
-    /// Returns records of a feed, and may wait for them. From level 4 on.
+    /// Returns records of a feed, and may wait for them.
     Feed(Box<FeedRequest>),
-    /// As [`ShardRequest::Stats`], for several databases. Release 0.1.2 cannot read it.
+    /// As [`ShardRequest::Stats`], for several databases.
     StatsOf {
         /// The databases.
         databases: Vec<DatabaseId>,
     },
-    /// Says that the client still has a query, so that its cursors do not expire. Release 0.1.2
-    /// cannot read it.
+    /// Says that the client still has a query, so that its cursors do not expire.
     KeepCursor {
         /// The handle of the query.
         handle: u64,
     },
-    /// As [`ShardRequest::Lookups`], for replicas that need not lead. It needs level 5.
+    /// As [`ShardRequest::Lookups`], for replicas that need not lead.
     #[doc(hidden)]
     ReplicaLookups(Lookups),
-    /// A part of a resharding, from the masters. It needs level 5.
+    /// A part of a resharding, from the masters.
     Transit(Box<super::TransitRequest>),
-    /// Changes the copy of a migration. It needs level 5.
+    /// Changes the copy of a migration.
     Migrate(Box<super::MigrationBatch>),
-    /// Returns the counts from which a client computes the weights of text scores. It needs
-    /// level 5.
+    /// Returns the counts from which a client computes the weights of text scores.
     #[doc(hidden)]
     CountWords {
         /// The database.
@@ -332,21 +258,13 @@ impl ShardRequest {
     pub fn query(&self) -> Option<(DatabaseId, u64)> {
         match self {
             ShardRequest::Query { database, handle, .. }
-            | ShardRequest::Group { database, handle, .. }
             | ShardRequest::Pipeline { database, handle, .. }
-            | ShardRequest::Select { database, handle, .. }
             | ShardRequest::Count { database, handle, .. }
             | ShardRequest::CountWords { database, handle, .. }
             | ShardRequest::Explain { database, handle, .. } => Some((*database, *handle)),
             ShardRequest::Commit(CommitRequest { database, work: Work::Many(step), .. }) => {
                 Some((*database, step.handle))
             }
-            ShardRequest::Bound { request, .. } => request.query(),
-            ShardRequest::Transaction(request) => match &**request {
-                TransactionRequest::Read { request, .. }
-                | TransactionRequest::At { request, .. } => request.as_ref()?.query(),
-                _ => None,
-            },
             _ => None,
         }
     }
@@ -354,8 +272,7 @@ impl ShardRequest {
     /// Returns the database, if this is a query that may be short enough for a lookup.
     pub(crate) fn lookup_database(&self) -> Option<DatabaseId> {
         match self {
-            ShardRequest::Group { .. }
-            | ShardRequest::Pipeline { .. }
+            ShardRequest::Pipeline { .. }
             | ShardRequest::CountWords { .. }
             | ShardRequest::Explain { .. } => None,
             request => request.query().map(|(database, _)| database),
@@ -365,9 +282,6 @@ impl ShardRequest {
     /// About how many bytes the documents in this request take.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
-            ShardRequest::Write { operations, .. } => {
-                operations.iter().map(WriteOp::size_bytes).sum()
-            }
             ShardRequest::Commit(CommitRequest { work: Work::Commits { commits, .. }, .. }) => {
                 commits.iter().map(Commit::size_bytes).sum()
             }
@@ -384,9 +298,7 @@ impl ShardRequest {
     /// Replaces the request id, if this is a write.
     pub(crate) fn set_request_id(&mut self, id: RequestId) {
         match self {
-            ShardRequest::Write { request, .. }
-            | ShardRequest::Change { request, .. }
-            | ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
+            ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
             ShardRequest::Transaction(request) => {
                 if let TransactionRequest::Prepare { request, .. } = &mut **request {
                     *request = id;
@@ -399,9 +311,7 @@ impl ShardRequest {
     /// The database whose documents this request writes.
     pub(crate) fn written_database(&self) -> Option<DatabaseId> {
         match self {
-            ShardRequest::Write { database, .. }
-            | ShardRequest::Change { database, .. }
-            | ShardRequest::Commit(CommitRequest { database, .. }) => Some(*database),
+            ShardRequest::Commit(CommitRequest { database, .. }) => Some(*database),
             _ => None,
         }
     }
@@ -589,30 +499,6 @@ pub struct After {
     pub id: DocumentId,
 }
 
-/// A query that groups documents, as each shard gets it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupQuery {
-    /// The lambda that selects documents; `None` selects all.
-    pub filter: Option<String>,
-    /// The lambda that computes the group of a document.
-    pub key: String,
-    /// What to compute for each group.
-    pub aggregate: Aggregate,
-    /// Whether the query fails when a lambda raises an exception.
-    pub strict: bool,
-    /// Whether to refuse a query that has to read every document.
-    pub deny_full_scan: bool,
-}
-
-/// The documents to select from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Among {
-    /// All documents after this id, or all documents. The answer may have only a part of them.
-    After(Option<DocumentId>),
-    /// The documents with these ids.
-    Ids(Vec<DocumentId>),
-}
-
 /// Documents that did not match because the lambda raised an exception.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SkippedDocuments {
@@ -657,17 +543,6 @@ pub struct Page {
     pub skipped: SkippedDocuments,
 }
 
-/// A part of a shard's groups.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct GroupPage {
-    /// The next groups in the order of their keys.
-    pub groups: Groups,
-    /// The cursor for the next groups; `None` if these are the last.
-    pub cursor: Option<u64>,
-    /// All skipped documents.
-    pub skipped: SkippedDocuments,
-}
-
 /// A part of what a shard computes for a pipeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RecordPage {
@@ -677,17 +552,6 @@ pub struct RecordPage {
     pub cursor: Option<u64>,
     /// What the steps have counted up to this page.
     pub report: Report,
-}
-
-/// Documents that match a lambda, by id and version.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Selection {
-    /// The matches.
-    pub versions: Vec<(DocumentId, u64)>,
-    /// The next request selects documents after this id; `None` if there are no more.
-    pub next: Option<DocumentId>,
-    /// The documents skipped by this request.
-    pub skipped: SkippedDocuments,
 }
 
 /// The size of one database on one shard.
@@ -733,16 +597,10 @@ pub enum ShardResponse {
         /// How many documents were removed.
         removed: u64,
     },
-    /// The results of a [`ShardRequest::Write`].
-    Written(WriteReceipt),
     /// The requested documents; `None` for an id without a document.
     Documents(Vec<Option<Bytes>>),
     /// A part of a query's results.
     Page(Page),
-    /// A part of a shard's groups.
-    Groups(GroupPage),
-    /// Documents that match, by id and version.
-    Selected(Selection),
     /// The answer takes longer. Send [`ShardRequest::NextPage`] to this replica.
     Working {
         /// The cursor for that request.
@@ -796,8 +654,6 @@ pub enum ShardResponse {
         /// The cursor for the next blocks; `None` if these are the last.
         cursor: Option<u64>,
     },
-    /// The outcome of a [`ShardRequest::Change`].
-    Changed(ChangeOutcome),
     /// The level of the group.
     Level(u32),
     /// The answer to a [`ShardRequest::Commit`].
@@ -822,9 +678,6 @@ pub enum ShardResponse {
     StatsOf(Vec<Option<ShardStats>>),
     /// The answer to [`ShardRequest::KeepCursor`].
     CursorKept,
-    /// As [`ShardResponse::Records`], for a request that has named its fields.
-    #[doc(hidden)]
-    RecordsAndFields(Box<RecordPage>, Vec<Unseen>),
     /// The answer to [`ShardRequest::ReplicaLookups`].
     #[doc(hidden)]
     ReplicaLookedUp(ReplicaLookedUp),
@@ -840,10 +693,7 @@ impl ShardResponse {
     pub(crate) fn has_cursor(&self) -> bool {
         match self {
             ShardResponse::Page(page) => page.cursor.is_some(),
-            ShardResponse::Groups(page) => page.cursor.is_some(),
-            ShardResponse::Records(page) | ShardResponse::RecordsAndFields(page, _) => {
-                page.cursor.is_some()
-            }
+            ShardResponse::Records(page) => page.cursor.is_some(),
             ShardResponse::Snapshot { .. } => true,
             _ => false,
         }
@@ -853,8 +703,6 @@ impl ShardResponse {
     pub(crate) fn written_at(&self) -> Option<LogIndex> {
         match self {
             ShardResponse::Committed(committed) => Some(committed.index),
-            ShardResponse::Written(receipt) => Some(receipt.index),
-            ShardResponse::Changed(ChangeOutcome::Changed(changed)) => Some(changed.index),
             ShardResponse::Transaction(TransactionResponse::Voted { index, .. }) => Some(*index),
             _ => None,
         }

@@ -109,15 +109,11 @@ impl Reads {
             ShardRequest::Query { database, query, .. } => {
                 (database, query.filter.as_ref(), query.strict)
             }
-            ShardRequest::Group { database, grouping, .. } => {
-                (database, grouping.filter.as_ref(), grouping.strict)
-            }
             ShardRequest::Pipeline { database, part, explain: false, .. } => {
                 let ([filter, _], bindings, strict) = part.reads();
                 return Some(Reads::of_filter(*database, filter, &bindings, strict));
             }
             ShardRequest::Count { database, filter, .. } => (database, filter.as_ref(), false),
-            ShardRequest::Select { database, filter, .. } => (database, Some(filter), false),
             ShardRequest::Stats { database } | ShardRequest::FeedState { database } => {
                 (database, None, false)
             }
@@ -219,7 +215,7 @@ pub struct Receipt {
     pub note: Bytes,
 }
 
-/// A [`Receipt::note`] that belongs to a database, and is removed with it. From level 5 on.
+/// A [`Receipt::note`] that belongs to a database, and is removed with it.
 ///
 /// Its frame has a version that no other note has.
 #[derive(Serialize, Deserialize)]
@@ -290,21 +286,6 @@ pub enum TransactionRequest {
     Read {
         /// The earlier reads.
         seen: Seen,
-        /// A read in the same state, as release 0.1.2 sends the option `read_from`.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Option<Box<ShardRequest>>,
-    },
-    /// As [`TransactionRequest::Queue`], in one request. It goes on without its turn after some
-    /// seconds. For levels below 5.
-    Hold {
-        /// A random number of the caller.
-        holder: u64,
-        /// The documents. Filters do not count.
-        documents: Vec<Reads>,
-        /// For how long.
-        time: Duration,
-        /// Whether to wait for the writes that are under way.
-        drains: bool,
     },
     /// Ends a hold.
     Release {
@@ -361,14 +342,11 @@ pub enum TransactionRequest {
     At {
         /// The number of the snapshot.
         handle: u64,
-        /// A read from that state, as release 0.1.2 sends the option `read_from`.
-        #[serde(deserialize_with = "crate::types::nested")]
-        request: Option<Box<ShardRequest>>,
     },
-    /// Returns whether the shard has forgotten any outcome. From level 5 on.
+    /// Returns whether the shard has forgotten any outcome.
     HasForgotten,
     /// Queues for documents, and then keeps other writers from them for a short time. After
-    /// [`TransactionResponse::Queued`] the caller asks again, or loses its place. From level 5 on.
+    /// [`TransactionResponse::Queued`] the caller asks again, or loses its place.
     Queue {
         /// A random number of the caller.
         holder: u64,

@@ -2,8 +2,7 @@
 //!
 //! A read waits for the read barrier and then reads a snapshot.
 //!
-//! **See also:** `commits` answers writes, `queries` runs queries, `lookups` answers short reads
-//! on several shards.
+//! **See also:** `read` and `write` for the steps of each.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +10,17 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
-use super::changes::ChangeRequest;
-use super::commits::Received;
-use super::expiry::Caller;
-use super::fast_path::run_fast;
-use super::intent_wait::still_locked;
-use super::transit::check_old_client;
-use super::wait_queues::QueuePlace;
+use super::read::fast_path::run_fast;
+use super::upkeep::expiry::Caller;
+use super::write::intent_wait::still_locked;
+use super::write::wait_queues::QueuePlace;
 use crate::codec::{EncodedDocument, frame};
 use crate::env::Instant;
 use crate::protocol::{
     Envelope, Framed as _, IndexDefinition, MasterResponse, ReadFrom, Reads, Reply, ShardEnvelope,
     ShardRequest, ShardResponse, TransactionLock,
 };
-use crate::query::{Bindings, BoundPrograms};
-use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
+use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::{Found, Message};
 use crate::types::{Case, DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
@@ -65,12 +60,7 @@ impl Core {
         self.local_writes.note_message();
         let request = || {
             let decoded = ShardEnvelope::from_frame(&message.body);
-            let request =
-                decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })?;
-            if frame::version_of(&message.body) != Some(frame::ENVELOPE_VERSION) {
-                check_old_client((shard, &replica), &request)?;
-            }
-            Ok(request)
+            decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
         };
         frame::encode(&self.reply((shard, &replica), &request, message.timeout).await)
     }
@@ -156,10 +146,6 @@ impl Core {
         }
 
         let (request, owner) = (&envelope.request, envelope.options.owner.unwrap_or_default());
-        let received = |id, database| {
-            let request = ScopedId::new(id, owner, Some(database));
-            Received { shard, database, request, content: None }
-        };
         if !replica.supports(Feature::Base) && needs_base(request) {
             Box::pin(replica.require(Feature::Base, timeout)).await?;
         }
@@ -198,17 +184,6 @@ impl Core {
             ShardRequest::Commit(request) => {
                 self.commit((shard, replica), owner, request, timeout).await
             }
-            ShardRequest::Write { request, database, operations } => {
-                let write = received(request, database);
-                Box::pin(self.write_operations(replica, write, operations, timeout)).await
-            }
-            ShardRequest::Change { request, database, change } => {
-                let write = received(request, database);
-                let programs = BoundPrograms::new(&self.programs, Bindings::default());
-                let conditions = Vec::new();
-                let request = ChangeRequest { write, change, programs, conditions, is_old: true };
-                Box::pin(self.change(replica, request, timeout)).await
-            }
             ShardRequest::Level => {
                 // A lower level may be outdated. And the client's next request is for the leader.
                 if replica.level() < NEWEST_LEVEL || !replica.leads() {
@@ -231,7 +206,7 @@ impl Core {
                 Box::pin(self.stats_of((shard, replica), databases, timeout)).await
             }
             ShardRequest::IndexRoom { database } => {
-                Box::pin(super::index_builder::check_room(replica, database, timeout)).await
+                Box::pin(super::upkeep::index_builder::check_room(replica, database, timeout)).await
             }
             ShardRequest::ReadIndex => {
                 // `status` asks this, and a new shard is ready only with all its features.
@@ -240,9 +215,7 @@ impl Core {
                 Ok(ShardResponse::ReadIndex(replica.applied()))
             }
             ShardRequest::Query { .. }
-            | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
-            | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
             | ShardRequest::CountWords { .. }
             | ShardRequest::Count { .. } => {
@@ -278,7 +251,6 @@ impl Core {
                 Ok(ShardResponse::HandedOver)
             }
             ShardRequest::WhoLeads => Ok(ShardResponse::Leader(replica.who_leads(timeout).await)),
-            ShardRequest::TakeOver => Err(Error::too_old("taking the lead", "the leader").into()),
             ShardRequest::IndexBefore { age } => {
                 replica.read_barrier(timeout).await?;
                 Ok(ShardResponse::ReadIndex(replica.index_before(age)))
@@ -308,17 +280,12 @@ impl Core {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
             ShardRequest::Migrate(batch) => {
-                Box::pin(replica.require(Feature::Migration, timeout)).await?;
                 database_changed(replica, &Command::Migrate(batch), timeout).await
             }
             ShardRequest::Transit(request) => {
                 let response = Box::pin(self.transit(replica, *request, timeout)).await?;
                 Ok(ShardResponse::Transit(Box::new(response)))
             }
-            // No envelope has these.
-            ShardRequest::Owned { .. }
-            | ShardRequest::Bound { .. }
-            | ShardRequest::Stale { .. } => Err(Error::unexpected_response("a client").into()),
         }
     }
 
@@ -354,7 +321,6 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let (response, age) = match envelope.request {
             ShardRequest::Query { .. }
-            | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
             | ShardRequest::CountWords { .. }
             | ShardRequest::Count { .. } => {
@@ -485,7 +451,8 @@ fn ask_again(shard: ShardId, request: Option<ShardEnvelope>, damage: Error) -> E
     Error::Unavailable { what, reason: damage.to_string(), outcome }
 }
 
-/// Whether a request may write an entry that only the rules of the base level apply correctly.
+/// Whether a request may write an entry that only the rules of the base level apply correctly. A
+/// read needs no level: it returns the same at each.
 fn needs_base(request: &ShardRequest) -> bool {
     request.written_database().is_some()
         || matches!(
@@ -493,6 +460,8 @@ fn needs_base(request: &ShardRequest) -> bool {
             ShardRequest::OpenDatabase { .. }
                 | ShardRequest::EnsureIndexes { .. }
                 | ShardRequest::Transaction(_)
+                | ShardRequest::Transit(_)
+                | ShardRequest::Migrate(_)
         )
 }
 

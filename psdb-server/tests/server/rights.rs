@@ -17,12 +17,11 @@ use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
-    AccessChange, AccessRequest, Among, Condition, ConstraintRequest, DocumentChange, Edit,
-    Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat, IndexDefinition, Introduction,
-    LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reads, Reply, RequestOwner, Returned,
-    Right, ShardRequest, Stage, Stamp, Target, TransactionRequest, Wanted, WorkerTraits,
+    AccessChange, AccessRequest, CommitRequest, Condition, ConstraintRequest, DocumentChange, Edit,
+    Envelope, FeedRequest, Framed as _, Heartbeat, IndexDefinition, Introduction, LockRequest,
+    Lookups, MasterRequest, Query, Reads, Reply, RequestOwner, Returned, Right, ShardRequest,
+    Stage, Stamp, Target, TransactionRequest, Wanted, Work, WorkerTraits,
 };
-use psdb::query::Aggregate;
 use psdb::{
     Address, ClientId, Code, DatabaseId, DocumentId, Epoch, GroupId, LogIndex, NodeId, RequestId,
     ShardId, Timestamp,
@@ -469,8 +468,6 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::Access(AccessRequest::ListWarnings), "cluster"),
         (MasterRequest::Access(AccessRequest::Save), "cluster"),
         (MasterRequest::Access(change), "cluster"),
-        // An owner changes nothing about who may send a request.
-        (MasterRequest::ListProblems.with_owner(RequestOwner::default()), "cluster"),
     ]
 }
 
@@ -478,23 +475,14 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
 fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
     let readers = "read write admin";
     let query = Query::default;
-    let stale = ShardRequest::Stats { database };
-    let grouping = GroupQuery {
-        filter: None,
-        key: "lambda d: 1".into(),
-        aggregate: Aggregate::Count,
-        strict: false,
-        deny_full_scan: false,
-    };
     let filter = || "lambda d: True".to_owned();
     let deny_full_scan = false;
-    let all = Among::After(None);
     let documents = vec![Reads { database, keys: vec![0], ..Reads::default() }];
     let time = Duration::from_millis(1);
     let queue = TransactionRequest::Queue { holder: 1, documents, time, drains: false };
     // A part of a pipeline has no public fields. This one has no steps.
     let end = serde_json::json!([{"number": 0, "prefix": ""}, "Pass"]);
-    let segment = serde_json::json!({"steps": [], "end": end, "strict": false});
+    let segment = serde_json::json!({"steps": [], "end": end, "strict": false, "named": []});
     let part = serde_json::json!({"segment": segment, "hidden": [], "deny_full_scan": false});
     let part = serde_json::from_value(part).expect("these are its fields");
     let change = DocumentChange {
@@ -503,6 +491,10 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         if_version: None,
         upsert: false,
         returned: Returned::Old,
+    };
+    let change = Work::Change { change, conditions: Vec::new(), bindings: Box::default() };
+    let write = |work| {
+        ShardRequest::Commit(CommitRequest { request: request_id(), database, content: None, work })
     };
     let poll = FeedRequest {
         database,
@@ -524,24 +516,10 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::OpenDatabase { database, indexes: Vec::new() }, ""),
         (ShardRequest::ClearDatabase { database, token: 1 }, ""),
         (ShardRequest::CloseDatabase { database }, ""),
-        (
-            ShardRequest::Write { request: request_id(), database, operations: Vec::new() },
-            "write admin",
-        ),
+        (write(Work::Commits { commits: Vec::new(), keeps_ids: false }), "write admin"),
         (ShardRequest::Get { database, ids: Vec::new() }, readers),
         (ShardRequest::GetFirst { database, ids: Vec::new() }, readers),
         (ShardRequest::Query { database, handle: 1, query: query() }, readers),
-        (ShardRequest::Group { database, handle: 2, grouping }, readers),
-        (
-            ShardRequest::Select {
-                database,
-                handle: 3,
-                filter: filter(),
-                among: all,
-                deny_full_scan,
-            },
-            readers,
-        ),
         // The page of the query above, which belongs to the same database.
         (ShardRequest::NextPage { handle: 1, cursor: 1 }, readers),
         (ShardRequest::CloseCursor { handle: 1 }, readers),
@@ -577,13 +555,8 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::FeedState { database }, readers),
         (ShardRequest::Feed(Box::new(poll)), readers),
         (ShardRequest::ReadIndex, "all"),
-        (
-            ShardRequest::Stale { max_age: Duration::from_secs(9), request: Box::new(stale) },
-            readers,
-        ),
         (ShardRequest::Reconfigure { epoch: Epoch(0), members: BTreeMap::new() }, ""),
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
-        (ShardRequest::TakeOver, ""),
         (
             ShardRequest::Transit(
                 psdb::protocol::TransitRequest::Unsent { database, most: 1, after: None }.into(),
@@ -597,7 +570,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: vec![] }, readers),
         (ShardRequest::Snapshot { handle: 8, databases: vec![database; 2], saved: vec![] }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
-        (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
+        (write(change), "write admin"),
         (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),
         (
             ShardRequest::ReplicaLookups(Lookups { database, shards: vec![], lookups: vec![] }),
@@ -605,7 +578,6 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         ),
         (ShardRequest::Pipeline { database, handle: 7, part, explain: false }, readers),
         (ShardRequest::NextPage { handle: 7, cursor: 1 }, readers),
-        (ShardRequest::TakeOver.with_owner(RequestOwner::default()), ""),
     ]
 }
 

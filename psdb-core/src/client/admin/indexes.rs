@@ -5,8 +5,8 @@
 //! ready. The index is also built when the caller stops waiting, or does not wait at all
 //! ([`CreateIndex::background`]).
 //!
-//! **See also:** `query::plan` for which queries use an index, `worker::index_builder` for building
-//! one.
+//! **See also:** `query::plan` for which queries use an index, `worker::upkeep::index_builder` for
+//! building one.
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
@@ -20,7 +20,7 @@ use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, shard_calls};
 use crate::query::search::{Language, SearchKind};
 use crate::query::{Lambda, Predicate, index_lambda};
-use crate::types::{Error, Feature, FieldPath, IndexName, Outcome, Result};
+use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -183,11 +183,6 @@ impl CreateIndex {
                 return Err(Error::InvalidRequest { reason });
             }
         };
-        if index.needs_search() {
-            // Older masters would refuse it for another reason.
-            let router = self.database.router();
-            router.require(Feature::Search, router.deadline(self.database.timeout())).await?;
-        }
         let name = index.name.clone();
         let database = self.database.name().to_owned();
 
@@ -196,7 +191,7 @@ impl CreateIndex {
         let created = if self.is_unique {
             let unique = index.to_unique(condition.as_deref());
             let establish = Box::pin(self.database.establish(&unique));
-            self.database.once(LongChange::Define(&unique), establish).await.map(drop)
+            self.database.once(LongChange::Define(&unique), establish).await
         } else if condition.is_some() {
             Err(Error::InvalidRequest { reason: "only a unique index has a condition".into() })
         } else {

@@ -20,7 +20,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::features::Levels;
 use super::feed_poll::SharedPolls;
 use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
@@ -38,17 +37,16 @@ use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::calls::{self, MasterCall};
-use crate::protocol::previous::requests::Nested;
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Envelope, FormerLayout, Framed, MasterRequest, MasterResponse,
-    Reply, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
+    DatabaseInfo, DatabaseState, Envelope, Framed as _, MasterRequest, MasterResponse, Reply,
+    RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{
-    Address, Case, DatabaseId, Error, Feature, GroupId, Outcome, PlantedBug, RequestId, Result,
-    ShardId, is_planted,
+    Address, Case, DatabaseId, Error, GroupId, Outcome, PlantedBug, RequestId, Result, ShardId,
+    is_planted,
 };
 
 /// How old a copy of a database's settings may be when a query uses it.
@@ -80,7 +78,6 @@ pub(crate) struct RouterCore {
     pub(super) cache: MapCache,
     pub(super) majority_pause: MajorityPause,
     pub(super) session: Session,
-    pub(super) levels: Levels,
     /// How many shards the cluster had at first.
     first_shards: std::sync::OnceLock<u32>,
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
@@ -181,7 +178,6 @@ impl RouterCore {
             cache: MapCache::default(),
             majority_pause: MajorityPause::default(),
             session,
-            levels: Levels::default(),
             first_shards: std::sync::OnceLock::new(),
             page_key: Mutex::default(),
             polls: SharedPolls::default(),
@@ -240,18 +236,6 @@ impl RouterCore {
         deadline.elapsed_since(self.env.instant())
     }
 
-    /// Encodes a request in a form that all nodes read, as far as this client knows.
-    pub(super) fn encode<R: Nested>(&self, envelope: &Envelope<R>) -> Bytes
-    where
-        Envelope<R>: Framed,
-    {
-        if self.is_known_to_have(GroupId::METADATA, Feature::Envelopes) {
-            envelope.to_frame()
-        } else {
-            envelope.to_nested_frame()
-        }
-    }
-
     /// Sends the masters a request that changes nothing.
     pub(crate) async fn ask_masters<C: MasterCall>(
         &self,
@@ -284,7 +268,7 @@ impl RouterCore {
         deadline: Instant,
         attempts: &mut Attempts,
     ) -> Result<MasterResponse> {
-        let answer = self.ask_masters_with(self.encode(request), deadline, attempts).await;
+        let answer = self.ask_masters_with(request.to_frame(), deadline, attempts).await;
         answer.map_err(|error| attempts.conclude(error))
     }
 
@@ -392,7 +376,6 @@ impl RouterCore {
     ) -> BoxFuture<'a, Result<MasterResponse>> {
         Box::pin(async move {
             let mut attempts = attempts_before(idempotency_key);
-            self.require_base_for_change(deadline).await.map_err(|error| attempts.unsent(error))?;
             let mut id = self.masters_write_id(idempotency_key);
             let mut is_renewed = false;
             loop {
@@ -437,9 +420,9 @@ impl RouterCore {
     ) -> BoxFuture<'a, Result<Arc<Route>>> {
         Box::pin(async move {
             loop {
-                let (info, former) = self.fetch_layouts(name, deadline).await?;
+                let request = calls::GetLayouts { name: name.to_owned() };
+                let (info, former) = self.ask_masters(request, deadline).await?;
                 if info.state != DatabaseState::Creating {
-                    self.require_base(deadline).await?;
                     return Ok(self.cache.put_route(info, former, self.env.instant()));
                 }
                 if self.time_left(deadline) <= CREATING_CHECK_INTERVAL {
@@ -452,24 +435,6 @@ impl RouterCore {
                 self.env.sleep(CREATING_CHECK_INTERVAL).await;
             }
         })
-    }
-
-    /// A database with its former layouts.
-    async fn fetch_layouts(
-        &self,
-        name: &str,
-        deadline: Instant,
-    ) -> Result<(DatabaseInfo, Vec<FormerLayout>)> {
-        let (group, name) = (GroupId::METADATA, name.to_owned());
-        if !self.is_known_to_have(group, Feature::Resharding) {
-            // The level is asked for afterwards, so that no resharding can come in between.
-            let info =
-                self.ask_masters(calls::GetDatabase { name: name.clone() }, deadline).await?;
-            if !self.supports(group, Feature::Resharding, deadline).await? {
-                return Ok((info, Vec::new()));
-            }
-        }
-        self.ask_masters(calls::GetLayouts { name }, deadline).await
     }
 
     /// The route to a database for a query: its settings are at most [`MAX_ROUTE_AGE`] old, if the
@@ -539,9 +504,6 @@ impl RouterCore {
             if !masters.is_empty() {
                 *self.masters.lock() = masters;
             }
-            // A new map may follow an upgrade. Until the level is known, all nodes can read what
-            // this client sends.
-            let _unknown = self.supports(GroupId::METADATA, Feature::Envelopes, deadline).await;
             // A transaction with a key should not need the masters later. Embedded, it never does.
             if self.finishes().is_none() {
                 let _asked_later = self.learn_first_shards(deadline).await;
@@ -566,15 +528,12 @@ impl RouterCore {
     }
 
     async fn learn_first_shards(&self, deadline: Instant) -> Result<()> {
-        let mut count = self.cache.shard_count();
-        if count == 0 || self.first_shards.get().is_some() {
+        if self.cache.shard_count() == 0 || self.first_shards.get().is_some() {
             return Ok(());
         }
-        if self.supports(GroupId::METADATA, Feature::Resharding, deadline).await? {
-            let request = MasterRequest::from(calls::GetFirstShards {}).to_frame();
-            let answer = self.call_masters(request, deadline, &mut Attempts::default()).await?;
-            count = calls::GetFirstShards::response(answer)?;
-        }
+        let request = MasterRequest::from(calls::GetFirstShards {}).to_frame();
+        let answer = self.call_masters(request, deadline, &mut Attempts::default()).await?;
+        let count = calls::GetFirstShards::response(answer)?;
         self.first_shards.get_or_init(|| count);
         Ok(())
     }
@@ -640,7 +599,7 @@ impl RouterCore {
             let what = format!("shard {shard}");
             let target =
                 Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
-            let body = self.encode(request);
+            let body = request.to_frame();
             let mut attempts = Attempts::default();
             let attempt = attempt_timeout(request);
             let at = std::slice::from_ref(at);
@@ -671,7 +630,7 @@ impl RouterCore {
             let target =
                 Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
             let attempt = attempt_timeout(request);
-            let body = self.encode(request);
+            let body = request.to_frame();
             let mut attempts = Attempts::default();
 
             loop {
@@ -755,7 +714,7 @@ impl RouterCore {
             let what = format!("shard {shard}");
             let group = GroupId::of_shard(shard);
             let target = Target { what: &what, service: Service::Shard, group };
-            let body = self.encode(request);
+            let body = request.to_frame();
             let attempt = attempt_timeout(request);
 
             loop {

@@ -10,7 +10,7 @@
 //! 2. No worker that answers is given up.
 //! 3. A shard is granted to one survivor, and a repeated request gets the same shards.
 //!
-//! **See also:** `worker::survivor`, `metadata::lost_workers`.
+//! **See also:** `worker::upkeep::survivor`, `metadata::lost_workers`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -59,11 +59,7 @@ impl Core {
         request: &ShardRecovery,
         timeout: Duration,
     ) -> Answer<RecoveryDecision> {
-        if !self.group.supports(Feature::ShardRecovery) {
-            let reason = "the upgrade to this release is not finished; `psdb export --offline` \
-                          reads the documents";
-            return Ok(RecoveryDecision::Refused(reason.into()));
-        }
+        self.require(Feature::Base, timeout).await?;
         let survivor = NodeId::from_name(&request.worker.name);
         let lost: BTreeSet<NodeId> = request.lost.iter().map(|it| NodeId::from_name(it)).gather();
         self.group.state().check_not_lost(&request.worker.name)?;
