@@ -23,12 +23,7 @@ impl LogHome {
     /// [`Error::NotReady`] if the metadata is from a release to which there is no way back.
     pub async fn hold_upgrade(&self) -> Result<()> {
         let checkpointed = self.raft_state(GroupId::METADATA).await?.level;
-        let replicas = self.replicas.lock();
-        let log = replicas.get(&GroupId::METADATA).and_then(|known| known.log.as_ref());
-        let level = checkpointed.max(log.map_or(0, highest_level));
-
-        // A new cluster has level 0 until its first worker has joined.
-        if (1..BASE).contains(&level) {
+        if checkpointed < BASE && self.has_log_before_base() {
             let reason = "this release has no rollback to the one that wrote this directory; \
                           make a backup with that release, and start without --hold-upgrade";
             return Err(Error::NotReady {
@@ -39,18 +34,30 @@ impl LogHome {
         self.permitted.hold(true);
         Ok(())
     }
+
+    /// Returns whether the masters' log was used by a cluster, and has no entry that raises it to
+    /// the base level. A checkpoint may have that level nevertheless. Call it before the replica
+    /// starts. It is false for an embedded database.
+    pub(crate) fn has_log_before_base(&self) -> bool {
+        let replicas = self.replicas.lock();
+        let log = replicas.get(&GroupId::METADATA).and_then(|known| known.log.as_ref());
+        !self.is_solo() && log.is_some_and(is_before_base)
+    }
 }
 
-/// Returns the highest level to which an entry of `log` raises its group; 0 if there is none.
-fn highest_level(log: &RecoveredStream) -> u32 {
-    let mut highest = 0;
+/// Both a new cluster and one of the first release have level 0. But a new cluster takes no request
+/// of a client before it is raised, and only those have ids.
+fn is_before_base(log: &RecoveredStream) -> bool {
+    let mut was_used = log.floor.is_some();
     for entry in log.entries.values().filter_map(|bytes| frame::decode::<Entry>(bytes).ok()) {
         let EntryPayload::Normal(batch) = entry.payload else { continue };
         for request in batch.requests.iter() {
-            if let Ok(GroupCommand::<()>::Raise(level)) = GroupCommand::decode(&request.command) {
-                highest = highest.max(level);
+            match GroupCommand::<()>::decode(&request.command) {
+                Ok(GroupCommand::Raise(level)) if level >= BASE => return false,
+                Ok(GroupCommand::Raise(_)) => was_used = true,
+                _ => was_used |= request.id.is_some(),
             }
         }
     }
-    highest
+    was_used
 }
