@@ -37,6 +37,7 @@ mod recovery;
 mod resharding;
 mod retries;
 mod service;
+mod slow_start;
 mod stopped;
 
 use std::collections::BTreeMap;
@@ -62,7 +63,7 @@ use crate::sorted::Gather as _;
 use crate::storage::Directory;
 use crate::transport::old_nodes::check_masters;
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
-use crate::types::{Address, Error, GroupId, NodeId, Result};
+use crate::types::{Address, Error, Feature, GroupId, NodeId, Result};
 use access::Followers;
 use admission::{Admission, StartMode};
 use conditions::Conditions;
@@ -70,6 +71,7 @@ use health::Health;
 use locks::LeaseClock;
 use mover::Mover;
 use reconciler::{Finishing, Reconciler};
+use slow_start::SlowStart;
 pub use stopped::{PasswordReset, StoppedMaster};
 
 /// How long a shutdown waits for the master's own tasks.
@@ -180,6 +182,8 @@ struct Core {
     has_followers: Arc<AtomicBool>,
     /// The highest level that the groups of this process may be raised to.
     permitted: Permitted,
+    /// Whether this master has started on the data of an earlier release.
+    has_old_data: bool,
     repairs: Repairs,
 }
 
@@ -388,7 +392,9 @@ impl Shared {
             config: options.raft.clone(),
         };
         self.home.permitted().allow_only(0);
+        let has_old_log = self.home.has_log_before_base();
         let group = self.start_replica(group_options).await?;
+        let has_old_data = has_old_log && !group.supports(Feature::Base);
         if start_mode == StartMode::Found && !group.is_initialized() {
             let masters = options.masters.iter();
             let members = masters.map(|(name, at)| (NodeId::from_name(name), at.clone())).gather();
@@ -418,6 +424,7 @@ impl Shared {
             followers: Followers::default(),
             has_followers: self.has_followers.clone(),
             permitted: self.home.permitted().clone(),
+            has_old_data,
             repairs: self.home.repairs().clone(),
         });
         Ok(self.core.get_or_init(|| core).clone())
@@ -511,12 +518,19 @@ async fn run_until_stopped(shared: Arc<Shared>) {
 async fn run_ticks(core: Arc<Core>) {
     let mut finishing = Finishing::new();
     let mut surveys = recovery::Surveys::default();
+    let mut slow_start = if core.has_old_data { SlowStart::BeforeRaise } else { SlowStart::Over };
     loop {
+        if slow_start != SlowStart::Over {
+            let is_raised = core.group.supports(Feature::Base);
+            let is_complete = !core.group.state().workers().any(|it| core.health.is_silent(it));
+            slow_start = slow_start.at(core.env.instant(), is_raised, is_complete);
+        }
+
         if core.is_recovering() {
             core.recover(&mut surveys).await;
         } else if core.group.leads() {
             core.call_silent_workers(&mut surveys);
-            core.lead(&mut finishing).await;
+            core.lead(&mut finishing, slow_start).await;
         } else {
             finishing.clear();
             core.health.step_down();
@@ -568,7 +582,7 @@ impl Core {
     }
 
     /// Does one tick of the leader's work.
-    async fn lead(&self, finishing: &mut Finishing) {
+    async fn lead(&self, finishing: &mut Finishing, slow_start: SlowStart) {
         // Everything below is decided on the current state. Without the barrier a leader that was
         // replaced would continue to decide on an old state, which is harmless but useless.
         if self.group.read_barrier(self.options.raft.election_max).await.is_err() {
@@ -578,7 +592,13 @@ impl Core {
         let work = async {
             self.health.update(&self.group).await?;
             self.establish().await?;
-            self.mover.start_steps(&self.options);
+            if slow_start == SlowStart::Over {
+                self.mover.start_steps(&self.options);
+            } else {
+                let patient =
+                    MasterOptions { replace_after: Duration::MAX, ..self.options.clone() };
+                self.mover.start_steps(&patient);
+            }
             self.reconciler.finish_databases(finishing);
             Ok::<_, ProposeError>(())
         };
