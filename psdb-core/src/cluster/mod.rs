@@ -25,6 +25,8 @@ mod node;
 mod prune;
 mod report;
 mod roster;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 use std::sync::Arc;

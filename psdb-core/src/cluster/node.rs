@@ -116,6 +116,9 @@ pub(super) struct Node {
     joins: bool,
     /// Whether it is embedded, and no other node was added since.
     is_solo: bool,
+    /// The program of its next start.
+    #[cfg(test)]
+    pub(super) program: super::tests::Program,
     running: Option<Running>,
 }
 
@@ -272,6 +275,8 @@ impl Node {
             traits: WorkerTraits::default(),
             joins: false,
             is_solo: role == NodeRole::Both,
+            #[cfg(test)]
+            program: super::tests::Program::Present,
             running: None,
         }
     }
@@ -407,6 +412,8 @@ impl Node {
         let env = directory.env().clone();
         let home = LogHome::open_with(&env, &self.directory, options, cache).await?;
         let home = home.with_solo(self.is_solo);
+        #[cfg(test)]
+        self.program.prepare(&home).await?;
         home.repairs().set_scrub_pause(settings.scrub_pause);
         let transport = network.transport(self.address.clone());
         let mut handler = NodeHandler::default();

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::Core;
 use super::service::Answer;
 use crate::protocol::{Heartbeat, MasterRequest, MasterResponse};
-use crate::raft::{BASE_LEVEL, NEWEST_LEVEL, Obstacle};
+use crate::raft::{BASE_LEVEL, Obstacle};
 use crate::types::{Error, Feature, Outcome};
 
 /// How long a new worker may take to tell its release. Its heartbeat waits meanwhile.
@@ -87,28 +87,28 @@ impl Core {
     /// Ends the holds of all masters, and waits until their group has the newest level.
     pub(super) async fn finish_upgrade(&self, timeout: Duration) -> Answer<()> {
         const WHAT: &str = "finishing the upgrade";
-        let mut obstacle = self.worker_obstacle(NEWEST_LEVEL);
+        let newest = self.permitted.newest();
+        let mut obstacle = self.worker_obstacle(newest);
         if let Some(older @ Obstacle::Older(_)) = obstacle {
             return Err(older.refusal(WHAT));
         }
-        if self.group.level() == NEWEST_LEVEL {
+        if self.group.level() == newest {
             return Ok(());
         }
 
         // No hold ends while a node is in the way: the upgrade would finish by itself later.
         if obstacle.is_none() {
-            let (worker, master) =
-                tokio::join!(self.ask_workers(), self.end_holds(NEWEST_LEVEL, true));
+            let (worker, master) = tokio::join!(self.ask_workers(), self.end_holds(newest, true));
             obstacle = worker.or(master);
         }
         if let Some(obstacle) = obstacle {
             return Err(obstacle.refusal(WHAT));
         }
 
-        self.permitted.allow(NEWEST_LEVEL);
+        self.permitted.allow(newest);
         self.permitted.hold(false);
-        self.end_holds(NEWEST_LEVEL, false).await;
-        self.group.reach_level(NEWEST_LEVEL, timeout).await.map_err(|_obstacle| {
+        self.end_holds(newest, false).await;
+        self.group.reach_level(newest, timeout).await.map_err(|_obstacle| {
             let reason = "not all masters have confirmed it yet".into();
             Error::Unavailable { what: WHAT.into(), reason, outcome: Outcome::Unknown }.into()
         })

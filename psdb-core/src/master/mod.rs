@@ -271,8 +271,9 @@ impl Master {
     /// Whether this master keeps the rollback of an upgrade possible ([`LogHome::hold_upgrade`]).
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn holds_upgrade(&self) -> bool {
-        let is_open = |group: &Group<Metadata>| group.level() < crate::raft::NEWEST_LEVEL;
-        self.shared.home.permitted().is_held() && self.group().is_some_and(is_open)
+        let permitted = self.shared.home.permitted();
+        let is_open = |group: &Group<Metadata>| group.level() < permitted.newest();
+        permitted.is_held() && self.group().is_some_and(is_open)
     }
 
     /// Notes that each node keeps a copy of the rules for users, as servers do. A change of users
@@ -358,7 +359,7 @@ impl Shared {
                 if !*is_trial {
                     self.home.permitted().hold(false);
                 }
-                frame::encode(&Reply::Done(MasterResponse::Level(crate::raft::NEWEST_LEVEL)))
+                frame::encode(&Reply::Done(MasterResponse::Level(self.home.permitted().newest())))
             }
             (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(who).await,
             (Ok(MasterRequest::GetSession), _) => {

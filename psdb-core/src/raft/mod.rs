@@ -78,6 +78,8 @@ pub(crate) use peers::upgrade::Obstacle;
 pub use proposer::ProposeError;
 pub(crate) use repair::at_start::Replacement;
 pub(crate) use state::compactor::Hindrance;
+#[cfg(test)]
+pub(crate) use state::level::INVENTED as INVENTED_LEVEL;
 pub(crate) use state::level::{BASE as BASE_LEVEL, NEWEST as NEWEST_LEVEL, Permitted};
 pub(crate) use state::scope::ScopedId;
 pub(crate) use state::sessions::Recall;

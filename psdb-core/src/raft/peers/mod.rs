@@ -33,7 +33,7 @@ use crate::raft::network::Links;
 use crate::raft::network::message::{PeerStatus, StatusRequest};
 use crate::raft::proposer::Proposer;
 use crate::raft::state::applier::Applier;
-use crate::raft::state::level::{BASE, GroupCommand, NEWEST};
+use crate::raft::state::level::{BASE, GroupCommand};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Address, NodeId, Timestamp};
 use upgrade::{LevelUpgrade, Obstacle, UpgradeRound};
@@ -115,7 +115,8 @@ impl Peers {
             self.upgrade.last_round.send_replace(round);
 
             // If there is no other member and no level to raise, wait for another voter.
-            let alone = members.is_empty() && self.applier.level() == NEWEST;
+            let alone =
+                members.is_empty() && self.applier.level() == self.upgrade.permitted.newest();
             if alone {
                 let has_changed =
                     |status: &RoleStatus| !status.leads || status.members.voter_ids().count() > 1;

@@ -55,6 +55,9 @@ use crate::types::Feature;
 
 /// The newest level that this build understands.
 pub(crate) const NEWEST: u32 = 6;
+/// The level of an invented next release, with the rules of the newest one.
+#[cfg(test)]
+pub(crate) const INVENTED: u32 = NEWEST + 1;
 /// The lowest level at which a group takes writes.
 pub(crate) const BASE: u32 = Feature::Base.level();
 
@@ -63,17 +66,31 @@ pub(crate) const BASE: u32 = Feature::Base.level();
 #[derive(Clone, Debug)]
 pub(crate) struct Permitted {
     level: Arc<AtomicU32>,
+    /// The newest level that this node understands. Only tests change it.
+    newest: Arc<AtomicU32>,
     /// Whether the operator keeps the groups at their present levels.
     is_held: Arc<AtomicBool>,
 }
 
 impl Default for Permitted {
     fn default() -> Permitted {
-        Permitted { level: Arc::new(AtomicU32::new(NEWEST)), is_held: Arc::default() }
+        let newest = || Arc::new(AtomicU32::new(NEWEST));
+        Permitted { level: newest(), newest: newest(), is_held: Arc::default() }
     }
 }
 
 impl Permitted {
+    /// Returns the newest level that this node understands.
+    pub(crate) fn newest(&self) -> u32 {
+        self.newest.load(Ordering::Relaxed)
+    }
+
+    /// Makes this node one of the next release.
+    #[cfg(test)]
+    pub(crate) fn understand_invented_level(&self) {
+        self.newest.store(INVENTED, Ordering::Relaxed);
+    }
+
     /// Permits `level`: all nodes of the cluster understand it.
     pub(crate) fn allow(&self, level: u32) {
         self.level.fetch_max(level, Ordering::Relaxed);
@@ -101,12 +118,16 @@ impl Permitted {
 
     /// Returns the highest level to which this node agrees for a group that has `present`.
     pub(crate) fn accepted(&self, present: u32) -> u32 {
-        if self.is_held() { present.max(BASE) } else { NEWEST }
+        if self.is_held() { present.max(BASE) } else { self.newest() }
     }
 }
 
 /// Refuses a level that only a later release understands.
 pub(crate) fn check(level: u32) -> Result<(), StateError> {
+    #[cfg(test)]
+    if level == INVENTED {
+        return Ok(());
+    }
     if level <= NEWEST {
         return Ok(());
     }
@@ -180,7 +201,7 @@ mod tests {
     #[test]
     fn newer_rules_are_no_damage() {
         assert!(check(NEWEST).is_ok());
-        assert!(matches!(check(NEWEST + 1), Err(StateError::Newer { .. })));
+        assert!(matches!(check(INVENTED + 1), Err(StateError::Newer { .. })));
 
         let decode = GroupCommand::<()>::decode;
         let known = GroupCommand::<()>::Raise(NEWEST).encode(0);
