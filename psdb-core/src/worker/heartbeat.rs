@@ -30,7 +30,7 @@ use crate::protocol::{
     Condition, FilesCheck, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, NodeCheck,
     Recovery, RecoveryDecision, ShardLoad, Symptom,
 };
-use crate::raft::{Group, LOST_WRITES_NOTE, NEWEST_LEVEL};
+use crate::raft::{Group, LOST_WRITES_NOTE};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
 use crate::sorted::Gather as _;
@@ -75,7 +75,7 @@ impl Heartbeats {
         let mut trim_task = None;
         let mut expiry_tasks = ExpiryTasks::new();
         let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
-        let is_settled = || core.permitted.get() == NEWEST_LEVEL;
+        let is_settled = || core.permitted.get() == core.permitted.newest();
         let mut survivor = match Box::pin(Survivor::read(&core)).await {
             Ok(survivor) => survivor,
             Err(error) => return report_failure(&core.failure, error),
@@ -198,7 +198,7 @@ impl Heartbeats {
             name: self.core.options.name.clone(),
             time: self.core.env.now(),
             problems,
-            level: NEWEST_LEVEL,
+            level: self.core.permitted.newest(),
         };
         let request = MasterRequest::ReportCondition(condition);
         let group = GroupId::METADATA;
