@@ -28,6 +28,8 @@ use crate::types::{NodeId, ShardId};
 
 /// The shortest time between two reports of changed loads to the metadata.
 const LOAD_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a node counts as older after its last refused connection. It tries more often.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(15);
 /// How long the replication of one change may take.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -45,6 +47,8 @@ struct LastHeartbeat {
 struct Record {
     leading_since: Option<Instant>,
     heartbeats: SortedMap<NodeId, LastHeartbeat>,
+    /// When each node was last refused for its earlier release.
+    refusals: SortedMap<NodeId, Instant>,
     /// When loads were last replicated.
     last_load_report: Option<Instant>,
 }
@@ -81,6 +85,22 @@ impl Health {
     pub(super) fn note_heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) {
         let last = LastHeartbeat { at: self.env.instant(), loads: heartbeat.shards.clone() };
         self.record.lock().heartbeats.insert(node, last);
+    }
+
+    /// Notes whether a node that has just connected was refused for its earlier release.
+    pub(super) fn note_release(&self, node: NodeId, is_older: bool) {
+        let now = self.env.instant();
+        let refusals = &mut self.record.lock().refusals;
+        refusals.retain(|known, at| *known != node && now.elapsed_since(*at) < REFUSAL_LIFETIME);
+        if is_older {
+            refusals.insert(node, now);
+        }
+    }
+
+    /// Whether a node runs, and cannot connect because of its earlier release.
+    pub(super) fn is_older(&self, node: NodeId) -> bool {
+        let refused = self.record.lock().refusals.get(&node).copied();
+        refused.is_some_and(|at| self.env.instant().elapsed_since(at) < REFUSAL_LIFETIME)
     }
 
     /// Whether a worker has sent this leader no heartbeat yet, or none for a while.

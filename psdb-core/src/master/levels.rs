@@ -1,5 +1,6 @@
 //! Makes a request to the masters wait for the feature that it needs, and finishes a held upgrade.
-//! Keeps out new workers that lack the level of the cluster.
+//! Keeps out new workers that lack the level of the cluster, and names members that were left on
+//! an earlier release.
 //!
 //! A hold is a setting of a master and no part of the metadata, which the earlier release must be
 //! able to open. Its end needs no record either: once the group is raised, a hold has no effect.
@@ -11,9 +12,9 @@ use std::time::Duration;
 
 use super::Core;
 use super::service::Answer;
-use crate::protocol::{Heartbeat, MasterRequest, MasterResponse};
+use crate::protocol::{Heartbeat, MasterRequest, MasterResponse, NodeProblem, Symptom};
 use crate::raft::{BASE_LEVEL, Obstacle};
-use crate::types::{Error, Feature, Outcome};
+use crate::types::{Error, Feature, NodeId, Outcome};
 
 /// How long a new worker may take to tell its release. Its heartbeat waits meanwhile.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,6 +41,16 @@ impl Core {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the members whose connections are refused for their earlier release.
+    pub(super) fn older_members(&self) -> Vec<NodeProblem> {
+        let mut names: Vec<String> = self.admission.names().into_values().collect();
+        names.extend(self.group.state().workers().map(|worker| worker.name.clone()));
+        names.retain(|name| self.health.is_older(NodeId::from_name(name)));
+
+        let finding = || Symptom::OldRelease.finding("the cluster needs");
+        names.into_iter().map(|node| NodeProblem { node, problem: finding().into() }).collect()
     }
 
     /// Waits until the masters' group has `feature`, for a request that may take `timeout`.

@@ -283,6 +283,15 @@ impl Master {
         self.shared.has_followers.store(true, Ordering::Relaxed);
     }
 
+    /// Notes whether the node `name`, which has just connected, was refused as too old.
+    /// [`Client::status`](crate::Client::status) reports such a member.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn note_release(&self, name: &str, is_older: bool) {
+        if let Some(core) = self.shared.core.get() {
+            core.health.note_release(NodeId::from_name(name), is_older);
+        }
+    }
+
     /// Why this master cannot continue; `None` as long as it can.
     pub fn failure(&self) -> Option<Error> {
         self.shared.failure.borrow().clone()
