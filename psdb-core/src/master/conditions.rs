@@ -127,6 +127,7 @@ impl Core {
         let named =
             |(node, problem)| Some(NodeProblem { node: names.get(&node)?.clone(), problem });
         problems.extend(damaged.into_iter().filter_map(named));
+        problems.extend(self.older_members());
         problems.extend(wrong_clocks(&clocks));
         problems.extend(too_few_replicas(&metadata));
         let lost = metadata.workers().filter(|it| metadata.check_not_lost(&it.name).is_err());

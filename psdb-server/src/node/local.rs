@@ -59,6 +59,12 @@ impl LocalNode {
         // This cannot fail: it is called once, when the role has started.
         let _was_empty = self.handler.set(Running(handler));
     }
+
+    fn note_release(&self, name: &str, is_older: bool) {
+        if let Some(master) = self.handler.get().and_then(|running| running.0.master.as_ref()) {
+            master.note_release(name, is_older);
+        }
+    }
 }
 
 impl Acquaintance for LocalNode {
@@ -90,7 +96,12 @@ impl MessageTarget for LocalNode {
     }
 
     fn introduced(&self, node: NodeEntry) {
+        self.note_release(&node.name, false);
         self.book.meet(node);
+    }
+
+    fn refused_as_older(&self, name: &str) {
+        self.note_release(name, true);
     }
 
     fn handle(

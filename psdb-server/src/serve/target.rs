@@ -24,6 +24,9 @@ pub(crate) trait MessageTarget: Debug + Send + Sync + 'static {
     /// Notes a node that has introduced itself.
     fn introduced(&self, node: NodeEntry);
 
+    /// Notes that the node `name` was refused for its earlier release.
+    fn refused_as_older(&self, _name: &str) {}
+
     /// Begins to answer a message for the node at `to`. The caller runs the future in a task of its
     /// own.
     fn handle(

@@ -260,6 +260,11 @@ impl TransportService for NodeService {
         }
         if let Err(reason) = self.check(&request) {
             tracing::warn!(reason, "a connection was refused");
+            if let (Some(node), Listener::Peers) = (&request.node, self.listener)
+                && request.protocol < PROTOCOL
+            {
+                self.target.refused_as_older(&node.name);
+            }
             return Err(Status::failed_precondition(reason));
         }
         if let (Some(node), Listener::Peers) = (request.node, self.listener) {
