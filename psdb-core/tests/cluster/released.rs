@@ -34,12 +34,14 @@
 //! ```
 //! From ccd684f on, each has a database `accounts` with constraints and a feed. The lists of its
 //! constraints and of its events, with their tokens, are beside its documents.
+//! `release_0_1_3` describes what else `122f30e/` has.
 
 mod accounts;
 mod archive;
 mod backup;
 mod expected;
 mod nodes;
+mod release_0_1_3;
 mod stemmers;
 
 use std::collections::BTreeSet;
@@ -50,8 +52,9 @@ use psdb_core::client::{FeedPlace, NamedRequest, Problem, Retention, TimeUnit};
 use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
 use psdb_core::protocol::{AccessChange, Hidden, IndexState, ProblemKind, Right};
-use psdb_core::raft::Offline;
+use psdb_core::raft::{LogHome, Offline};
 use psdb_core::shard::Shard;
+use psdb_core::storage::WalOptions;
 use psdb_core::{Cluster, Document, DocumentId, Error, GroupId, Timestamp};
 use serde_json::{Value, json};
 
@@ -77,12 +80,13 @@ fn check_files(directory: &Path) {
 }
 
 /// One archive for each version of the formats.
-const EMBEDDED: [&str; 5] = [
+const EMBEDDED: [&str; 6] = [
     "9e68155/embedded.tar.xz",
     "frame-3/embedded.tar.xz",
     "16d7c18/embedded.tar.xz",
     "level-4/embedded.tar.xz",
     "ccd684f/embedded.tar.xz",
+    "122f30e/embedded.tar.xz",
 ];
 
 /// A database that was closed properly has all its documents, indexes and settings, also after this
@@ -178,6 +182,25 @@ async fn a_cluster_has_all_its_content_and_a_lock_is_held_until_its_lease_ends()
     check_cluster("9e68155", &[], Lease::EndsByClock).await;
     check_cluster("16d7c18", &["reader"], Lease::RestsWhileDown).await;
     check_cluster("ccd684f", &["reader"], Lease::RestsWhileDown).await;
+    check_cluster("122f30e", &["reader"], Lease::RestsWhileDown).await;
+}
+
+/// No release runs beside this one, so a hold cannot keep its promise. Once the cluster is upgraded
+/// it is accepted.
+#[tokio::test]
+async fn the_upgrade_from_a_release_cannot_be_held() {
+    for folder in ["9e68155", "16d7c18", "ccd684f", "122f30e", "level-6"] {
+        let place = unpack(&format!("{folder}/cluster.tar.xz"));
+        let master = place.path().join("cluster/m1");
+        let home = LogHome::open(&Env::real(), &master, WalOptions::default()).await;
+        let home = home.expect("opens the log");
+        match home.hold_upgrade().await {
+            Ok(()) => assert_eq!(folder, "level-6"),
+            Err(Error::NotReady { .. }) => assert_ne!(folder, "level-6"),
+            Err(error) => panic!("{folder}: {error}"),
+        }
+        home.close().await.expect("closes");
+    }
 }
 
 /// What the time in which a cluster is down means for a lease.

@@ -66,7 +66,12 @@ async fn check_definitions(client: &Client, expected: &Path) {
         let indexes: Vec<Value> = indexes.iter().map(|it| described(it, is_unique(it))).collect();
         assert_eq!(known["indexes"].as_array().map(Vec::len), Some(indexes.len()), "{name}");
         if !indexes.is_empty() {
-            let known = json_of(&expected.join(format!("{name}.indexes.json")));
+            let mut known = json_of(&expected.join(format!("{name}.indexes.json")));
+            // Writes and searches check these two.
+            for index in known["indexes"].as_array_mut().expect("a list") {
+                let index = index.as_object_mut().expect("an object");
+                index.retain(|key, _| key != "kind" && key != "condition");
+            }
             assert_eq!(Value::from(indexes), known["indexes"], "of {name}");
         }
     }

@@ -18,17 +18,16 @@ use psdb_core::transport::in_process::Network;
 use psdb_core::worker::WorkerOptions;
 use psdb_core::{Address, Client, Master, Timestamp, Worker};
 
-/// The addresses that the nodes of the released cluster had for each other.
-const MASTERS: [(&str, &str); 3] =
-    [("m1", "127.0.0.1:36161"), ("m2", "127.0.0.1:36162"), ("m3", "127.0.0.1:36163")];
-const WORKERS: [(&str, &str); 3] =
-    [("w1", "127.0.0.1:36181"), ("w2", "127.0.0.1:36182"), ("w3", "127.0.0.1:36183")];
+/// The ports at which the nodes of the released cluster reached each other.
+const MASTERS: [(&str, u16); 3] = [("m1", 36161), ("m2", 36162), ("m3", 36163)];
+const WORKERS: [(&str, u16); 4] = [("w1", 36181), ("w2", 36182), ("w3", 36183), ("w4", 36184)];
 /// How long a request may take. The first one waits for an election.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const CACHE_BYTES: u64 = 64 << 20;
 
 pub(crate) struct Nodes {
     env: Env,
+    host: &'static str,
     network: Network,
     running: Vec<Running>,
 }
@@ -46,19 +45,29 @@ impl Nodes {
         let env = Env::simulated(1, SimDisk::volatile());
         let wait = Duration::from_millis(time.0 - env.now().0);
         tokio::time::advance(wait).await;
+        Nodes::start_in(env, cluster, "127.0.0.1").await
+    }
 
+    /// Starts another cluster with the same clock. Its nodes had their addresses on `host`.
+    pub(crate) async fn start_beside(&self, cluster: &Path, host: &'static str) -> Nodes {
+        Nodes::start_in(self.env.clone(), cluster, host).await
+    }
+
+    async fn start_in(env: Env, cluster: &Path, host: &'static str) -> Nodes {
         let network = Network::new(env.clone());
-        let mut nodes = Nodes { env, network, running: Vec::new() };
+        let mut nodes = Nodes { env, host, network, running: Vec::new() };
 
-        for (name, address) in MASTERS.into_iter().chain(WORKERS) {
+        for (name, _) in MASTERS.into_iter().chain(WORKERS) {
             if cluster.join(name).exists() {
-                nodes.start_one(cluster, name, Address::from(address)).await;
+                nodes.start_one(cluster, name).await;
             }
         }
         nodes
     }
 
-    async fn start_one(&mut self, cluster: &Path, name: &str, address: Address) {
+    /// Starts a node, with a new directory if it has none.
+    pub(crate) async fn start_one(&mut self, cluster: &Path, name: &str) {
+        let address = self.address(name);
         let path = cluster.join(name);
         let env = self.env.with_disk(Arc::new(RealDisk::new()));
         let directory = Directory::open(&env, &path, name).await.expect("opens");
@@ -72,12 +81,12 @@ impl Nodes {
         let for_role = directory.clone();
         let log = home.clone();
         if MASTERS.iter().any(|(master, _)| *master == name) {
-            let options = MasterOptions::new(name, masters());
+            let options = MasterOptions::new(name, self.masters());
             let master = Master::start(options, env, for_role, log, transport).await;
             handler.master = Some(master.expect("starts"));
         } else {
             let options =
-                WorkerOptions::new(name, address.clone(), masters().into_values().collect());
+                WorkerOptions::new(name, address.clone(), self.masters().into_values().collect());
             let worker = Worker::start(options, env, for_role, log, transport).await;
             handler.worker = Some(worker.expect("starts"));
         }
@@ -89,9 +98,13 @@ impl Nodes {
 
     pub(crate) fn client(&self) -> Client {
         let transport = self.network.transport(Address::from("client"));
-        let masters = masters().into_values().collect();
+        let masters = self.masters().into_values().collect();
         let client = Client::new(self.env.clone(), transport, masters, ClientOptions::default());
         client.with_timeout(TIMEOUT)
+    }
+
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -107,8 +120,14 @@ impl Nodes {
         }
         self.network.unbind_all();
     }
-}
 
-fn masters() -> BTreeMap<String, Address> {
-    MASTERS.map(|(name, address)| (name.to_owned(), Address::from(address))).into()
+    fn address(&self, name: &str) -> Address {
+        let known = MASTERS.into_iter().chain(WORKERS).find(|(known, _)| *known == name);
+        let (_, port) = known.expect("it has a port");
+        Address::from(format!("{}:{port}", self.host))
+    }
+
+    fn masters(&self) -> BTreeMap<String, Address> {
+        MASTERS.map(|(name, _)| (name.to_owned(), self.address(name))).into()
+    }
 }
