@@ -365,16 +365,6 @@ impl<S: StateMachine> Group<S> {
     ///
     /// `refusal` when this replica knows of no earlier answer; another [`ProposeError`] when it
     /// cannot find out.
-    pub async fn answered_before(
-        &self,
-        request: Option<&RequestId>,
-        refusal: Error,
-        timeout: Duration,
-    ) -> Result<Applied<S::Response>, ProposeError> {
-        self.answered_in_scope(request.copied().map(ScopedId::unowned), refusal, timeout).await
-    }
-
-    /// As [`Group::answered_before`], for a request id that belongs to a user or a database.
     pub(crate) async fn answered_in_scope(
         &self,
         request: Option<ScopedId>,

@@ -48,7 +48,7 @@ pub(crate) enum RaftRequest {
     },
     /// Asks whether the disk has space for this many bytes, before a large write.
     Fits { bytes: u64 },
-    /// A damaged replica requests entries that it cannot read. Release 0.1.2 refuses this.
+    /// A damaged replica requests entries that it cannot read.
     Keys(KeysRequest),
 }
 

@@ -83,9 +83,10 @@ impl Obstacle {
         let reason = match self {
             obstacle if feature != Feature::Base => return obstacle.refusal(feature.what()),
             Obstacle::NotLeader(leader) => return ProposeError::NotLeader(leader),
-            Obstacle::Older(node) => return Error::too_old(feature.what(), &node).into(),
-            // A group gets the base by itself, so the caller only has to wait.
-            Obstacle::Silent(node) => format!("{node} has not confirmed its release yet"),
+            // Every node that can connect has the base, so the caller only has to wait.
+            Obstacle::Older(node) | Obstacle::Silent(node) => {
+                format!("{node} has not confirmed its release yet")
+            }
             Obstacle::Unconfirmed => "not all nodes have confirmed their releases yet".into(),
         };
         let what = "the cluster".into();

@@ -17,7 +17,7 @@
 //!
 //! A group takes no writes below the *base* level, which is that of the oldest release that may
 //! run beside this one. New groups and old directories begin below it. So neither a hold nor a node
-//! that is down keeps a group from the base; only a node that reports a lower level does.
+//! that is down keeps a group from the base. A node without the base is refused when it connects.
 //!
 //! The rules of each level:
 //! - Level 0: those of the first release.
