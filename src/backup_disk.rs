@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use psdb_core::Result;
-use psdb_core::backup::is_s3_url;
-use psdb_core::env::{Disk, RealDisk};
+use psdb_core::internal::backup::is_s3_url;
+use psdb_core::internal::env::{Disk, RealDisk};
 
 /// Returns the disk of a directory of backups, which is a path or `s3://BUCKET/PREFIX`.
 ///

@@ -37,28 +37,23 @@
 //! | embed a database, or start a cluster in a test | [`Cluster`] |
 //! | call the gRPC API directly | [`proto::v1`] |
 //!
-//! These pages hide the items that only the programs of PSDB need. They stay compatible like all
-//! others. To see them, run `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`.
+//! What these pages show is the API. The programs of PSDB reach the rest through the hidden module
+//! `internal`, which may change in any release.
 //!
 //! **See also:** the crate `psdb-server` runs the nodes.
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod access;
 mod backup_disk;
 pub mod client;
 pub mod encryption;
 pub mod proto;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod relative_to;
+mod relative_to;
 #[cfg(feature = "s3")]
 mod s3;
 mod shared;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod tls;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod transport;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod wire;
+mod tls;
+mod transport;
+mod wire;
 
 pub use backup_disk::backup_disk;
 #[doc(inline)]
@@ -68,8 +63,7 @@ pub use psdb_core::*;
 #[cfg(feature = "files")]
 #[doc(inline)]
 pub use psdb_files::files;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use psdb_operations::duration;
+use psdb_operations::duration;
 #[doc(inline)]
 pub use psdb_operations::operations;
 pub use shared::{OpenOptions, Shared, open, open_encrypted, open_with};

@@ -22,7 +22,7 @@ pub mod v1 {
 }
 
 /// `psdb.internal.v1`: transports the core's messages between nodes, and from clients to nodes.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
+#[doc(hidden)]
 pub mod internal {
     tonic::include_proto!("psdb.internal.v1");
 }

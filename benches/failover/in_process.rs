@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use psdb_benches::TIMEOUT;
-use psdb_core::raft::{GroupStatus, Role};
+use psdb_core::internal::raft::{GroupStatus, Role};
 use psdb_core::{Cluster, Database, ShardId};
 
 pub struct InProcess {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use psdb_benches::{Servers, TIMEOUT, psdb_server};
-use psdb_core::raft::GroupStatus;
+use psdb_core::internal::raft::GroupStatus;
 use psdb_core::{Client, Cluster, ShardId};
 
 /// How many shards the cluster has: the default.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use psdb::protocol::{WorkerInfo, WorkerStatus};
+use psdb::internal::protocol::{WorkerInfo, WorkerStatus};
 use psdb::{Address, Client, ConnectOptions};
 
 use crate::process::{Process, own_host};

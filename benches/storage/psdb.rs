@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use psdb_core::env::Env;
-use psdb_core::storage::store::{Direction, Tree};
-use psdb_core::storage::wal::{Record, Wal, WalOptions};
-use psdb_core::storage::{PageCache, Store};
+use psdb_core::internal::storage::store::{Direction, Tree};
+use psdb_core::internal::storage::wal::{Record, Wal, WalOptions};
+use psdb_core::internal::storage::{PageCache, Store};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 

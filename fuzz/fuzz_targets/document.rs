@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use psdb_core::Limits;
-use psdb_core::codec::EncodedDocument;
-use psdb_core::codec::entry::IndexedFields;
+use psdb_core::internal::codec::EncodedDocument;
+use psdb_core::internal::codec::entry::IndexedFields;
 use psdb_fuzz::{DOCUMENT, changed};
 
 fn from_json(json: &str) -> EncodedDocument {

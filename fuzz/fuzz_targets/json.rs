@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use psdb_core::Limits;
-use psdb_core::codec::EncodedDocument;
+use psdb_core::internal::codec::EncodedDocument;
 
 fuzz_target!(|input: &[u8]| {
     let Ok(document) = EncodedDocument::from_json(input, &Limits::DEFAULT) else { return };

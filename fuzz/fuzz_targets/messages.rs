@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use psdb_core::codec::frame;
-use psdb_core::protocol::{
-    Envelope, Framed as _, MasterRequest, MasterResponse, Need, Reply, RequestOwner, ShardEnvelope,
-    ShardNeed, ShardRequest, ShardResponse,
-};
-use psdb_core::transport::{Message, Service};
-use psdb_core::{Cluster, GroupId, ShardId};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Need, Reply, RequestOwner, ShardEnvelope, ShardNeed, ShardRequest, ShardResponse};
+use psdb_core::internal::transport::{Message, Service};
+use psdb_core::{Cluster, ShardId};
+use psdb_core::internal::types::GroupId;
 use psdb_fuzz::{DOCUMENT, run};
 
 /// The frame of a request by itself, and that of an envelope.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use psdb_core::env::SimDisk;
-use psdb_core::storage::{PageCache, StorageError, Store};
+use psdb_core::internal::storage::{PageCache, StorageError, Store};
 use psdb_fuzz::with_changed_file;
 
 const PATH: &str = "/pages";
@@ -33,7 +33,7 @@ fn read_all(disk: &SimDisk) -> Result<usize, StorageError> {
         for entry in snapshot.tree(name)?.range(
             std::ops::Bound::Unbounded,
             std::ops::Bound::Unbounded,
-            psdb_core::storage::Direction::Ascending,
+            psdb_core::internal::storage::Direction::Ascending,
         ) {
             let (key, _) = entry?;
             snapshot.get(name, &key)?;

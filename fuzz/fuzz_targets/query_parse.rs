@@ -3,8 +3,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use psdb_core::codec::EncodedDocument;
-use psdb_core::query::Program;
+use psdb_core::internal::codec::EncodedDocument;
+use psdb_core::internal::query::Program;
 use psdb_core::query::expr::Expr;
 use psdb_core::{Error, Limits};
 

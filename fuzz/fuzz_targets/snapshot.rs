@@ -4,14 +4,14 @@
 #[path = "../../psdb-core/src/raft/state/tree_stream.rs"]
 mod tree_stream;
 // What it imports.
-use psdb_core::{codec, types};
+use psdb_core::internal::{codec, types};
 mod state_machine {
-    pub(crate) use psdb_core::raft::StateError;
+    pub(crate) use psdb_core::internal::raft::StateError;
 }
 // The store here has no state of a group, so the target chooses the level of the sender.
 mod raft_state {
-    use psdb_core::raft::StateError;
-    use psdb_core::storage::Snapshot;
+    use psdb_core::internal::raft::StateError;
+    use psdb_core::internal::storage::Snapshot;
 
     thread_local!(pub(crate) static LEVEL: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
 
@@ -29,11 +29,12 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use psdb_core::env::SimDisk;
-use psdb_core::protocol::{IndexDefinition, WriteOp};
-use psdb_core::raft::{Inspector as _, Position, StateError, StateMachine};
-use psdb_core::shard::{Command, Shard};
-use psdb_core::storage::{self, PageCache, Store};
-use psdb_core::{DatabaseId, Limits, LogIndex, Term, Timestamp};
+use psdb_core::internal::protocol::{IndexDefinition, WriteOp};
+use psdb_core::internal::raft::{Inspector as _, Position, StateError, StateMachine};
+use psdb_core::internal::shard::{Command, Shard};
+use psdb_core::internal::storage::{self, PageCache, Store};
+use psdb_core::internal::types::{DatabaseId, LogIndex, Term};
+use psdb_core::{Limits, Timestamp};
 use psdb_fuzz::{DOCUMENT, changed};
 
 fn empty_store() -> Store {

@@ -9,8 +9,8 @@ use bearer::Bearer;
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use libfuzzer_sys::fuzz_target;
-use psdb::codec::PageKey;
-use psdb::protocol::AccessRules;
+use psdb::internal::codec::PageKey;
+use psdb::internal::protocol::AccessRules;
 
 fuzz_target!(|input: &[u8]| {
     // A new key each time, because the fuzzer learns the values of comparisons.

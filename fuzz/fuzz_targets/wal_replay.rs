@@ -7,8 +7,8 @@ use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::storage::wal::{Wal, WalOptions};
-use psdb_core::storage::{Record, StorageError};
+use psdb_core::internal::storage::wal::{Wal, WalOptions};
+use psdb_core::internal::storage::{Record, StorageError};
 use psdb_fuzz::{run, with_changed_file};
 
 async fn open(disk: &SimDisk) -> Result<(Wal, impl PartialEq + std::fmt::Debug), StorageError> {

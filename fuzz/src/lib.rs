@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use psdb_core::env::{Disk, OpenMode, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::env::SimDisk;
 
 /// A document with a value of each type.
 pub const DOCUMENT: &str = r#"{"a": 3, "s": "Hello", "l": [1, "x", null, true], "m": {"x": 1.5}}"#;

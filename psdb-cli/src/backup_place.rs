@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use psdb::EncryptionKey;
-use psdb::backup::is_s3_url;
-use psdb::env::{Disk, Env};
-use psdb::storage::DataKeys;
+use psdb::env::Env;
+use psdb::internal::backup::is_s3_url;
+use psdb::internal::env::Disk;
+use psdb::internal::storage::DataKeys;
 
 use crate::failure::Failure;
 use crate::settings::keys::KeySource;

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use psdb::env::DiskStats;
+use psdb::internal::env::DiskStats;
 use psdb::{Client, Cluster, ConnectOptions, OpenOptions, Shared};
 
 use crate::failure::Failure;
@@ -145,7 +145,7 @@ impl ShellConnection {
         if is_dev || directory.is_some() {
             // A database with many shards opens many files. If the limit cannot be raised, a
             // database with few shards still works.
-            let _unraised = psdb::env::descriptors::raise_limit();
+            let _unraised = psdb::internal::env::descriptors::raise_limit();
         }
         let (client, host) = match (&settings.location, directory) {
             (DataLocation::Remote(addresses), _) => return connect(settings, addresses).await,

@@ -12,9 +12,10 @@
 use std::io;
 
 use psdb::files::FileError;
+use psdb::internal::query::Program;
+use psdb::internal::wire::status;
+use psdb::query::Parameters;
 use psdb::query::expr::Expr;
-use psdb::query::{Parameters, Program};
-use psdb::wire::status;
 use psdb::{DocumentId, Error, Outcome, Value};
 
 use crate::exit::Exit;

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use psdb::backup::is_s3_url;
 use psdb::encryption;
 use psdb::env::Env;
-use psdb::storage::Identity;
+use psdb::internal::backup::is_s3_url;
+use psdb::internal::storage::Identity;
 
 use crate::backup_place::BackupPlace;
 use crate::failure::Failure;

@@ -54,7 +54,7 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use psdb::env::DiskStats;
+use psdb::internal::env::DiskStats;
 
 use crate::command::{Backup, Command};
 use crate::connection::ShellConnection;
@@ -264,7 +264,7 @@ async fn connect(
 async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'_>) -> Exit {
     let opened = or_interrupted(async {
         if let Some(database) = &settings.database {
-            psdb::validate_database_name(database)?;
+            psdb::internal::types::validate_database_name(database)?;
         }
         if let Work::Command(command, _) = &work {
             run::check_has_data(command, &settings.location)?;
@@ -279,7 +279,7 @@ async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'
                 && work.command_name() == "status"
                 && settings.location.directory().is_none()
             {
-                *hint = Some(psdb::protocol::ProblemKind::NoMasterLeads.advice());
+                *hint = Some(psdb::internal::protocol::ProblemKind::NoMasterLeads.advice());
             }
             return report(&mut output, work.command_name(), &failure);
         }

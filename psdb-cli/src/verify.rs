@@ -14,7 +14,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use psdb::env::Instant;
+use psdb::internal::env::Instant;
 use psdb::testing::bank_workload::{self, Bank};
 use psdb::testing::linearizability::{Register, Violation, event_log};
 use psdb::testing::register_workload::{Judgement, Registers};

@@ -15,11 +15,10 @@ use std::sync::{Arc, Mutex, Weak};
 
 use psdb_core::client::ClientOptions;
 use psdb_core::env::Env;
-use psdb_core::master::MasterOptions;
-use psdb_core::raft::LogHome;
-use psdb_core::storage::{Directory, WalOptions};
-use psdb_core::transport::{BoxFuture, Handler, Message, Transport, TransportError};
-use psdb_core::worker::WorkerOptions;
+use psdb_core::parts::{
+    BoxFuture, Directory, Handler, LogHome, MasterOptions, Message, Transport, TransportError,
+    WalOptions, WorkerOptions,
+};
 use psdb_core::{Address, Client, Master, Worker};
 
 /// Passes messages to the nodes. It has only weak references to them, because they refer to it.

@@ -46,50 +46,88 @@
 //! # The parts
 //!
 //! A [`Cluster`] has [`Master`]s, which keep the metadata, and [`Worker`]s, which keep the
-//! documents. The example `by_hand` builds a cluster from them. [`BPlusTree`] and [`HashRing`] also
-//! work without a cluster.
+//! documents. The example `by_hand` builds a cluster from them and from [`parts`]. [`BPlusTree`]
+//! and [`HashRing`] also work without a cluster.
 //!
-//! These pages hide the items that only the programs of PSDB need, and methods that repeat another
-//! one. Those that release 0.1.2 had stay compatible. Hidden items that are newer are not API, and
-//! may change in any release. To see them, run `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`;
-//! those of the lowest layers are on the pages of the inner crates.
+//! What these pages show is the API. The programs of PSDB reach the rest through the hidden module
+//! `internal`, which may change in any release.
 //!
 //! **See also:** the crate `psdb` for connections over a network, `psdb-server` and `psdb-cli` for
 //! programs, and `docs/internals/architecture.md` for the layers of the modules.
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod backup;
+mod backup;
 pub mod client;
 pub mod cluster;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod master;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod metadata;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod protocol;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod raft;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod shard;
+#[doc(hidden)]
+pub mod internal;
+mod master;
+mod metadata;
+mod protocol;
+mod raft;
+mod shard;
 pub mod sharding;
 pub mod testing;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod transport;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub mod worker;
+mod transport;
+mod worker;
 pub mod world;
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use psdb_core_base::codec;
-#[doc(inline)]
-pub use psdb_core_base::env;
-use psdb_core_base::sorted;
-#[doc(inline)]
-pub use psdb_core_base::types;
-#[doc(inline)]
-pub use psdb_core_query::query;
-#[doc(inline)]
-pub use psdb_core_storage::storage;
+use psdb_core_base::{codec, sorted};
+
+/// Time, randomness, tasks and the disk of a node: real ones, or those of a simulation.
+pub mod env {
+    pub(crate) use psdb_core_base::env::*;
+    pub use psdb_core_base::env::{
+        Elapsed, EncryptionKey, Env, Fault, SimDisk, Sleep, SpillLimits, Task, TaskError, Timeout,
+        Wait, each,
+    };
+}
+
+/// What a program needs to start a [`Master`] and [`Worker`]s itself, with its own transport.
+pub mod parts {
+    pub use crate::master::MasterOptions;
+    pub use crate::raft::LogHome;
+    pub use crate::transport::{BoxFuture, Handler, Message, Transport, TransportError};
+    pub use crate::worker::WorkerOptions;
+    pub use psdb_core_storage::storage::{Directory, WalOptions};
+}
+
+/// Lambdas, the expressions that build them, and their plans.
+pub mod query {
+    pub(crate) use psdb_core_query::query::*;
+    pub use psdb_core_query::query::{
+        Aggregate, Lambda, Parameters, PlanTree, QuerySpec, expr, lambda,
+    };
+
+    /// The steps of a pipeline.
+    pub mod pipeline {
+        pub(crate) use psdb_core_query::query::pipeline::*;
+        pub use psdb_core_query::query::pipeline::{
+            Frame, Function, Join, PipelineSpec, SortKey, Step, Subpipeline, Summary, Window,
+            WindowFunction,
+        };
+    }
+
+    /// The options of a search by words or vectors.
+    pub mod search {
+        pub(crate) use psdb_core_query::query::search::*;
+        pub use psdb_core_query::query::search::{Language, Metric, SearchField, SearchKind};
+    }
+}
+
+/// A B+ tree in memory.
+pub mod storage {
+    pub(crate) use psdb_core_storage::storage::*;
+    pub use psdb_core_storage::storage::{BPlusTree, NotAscending, memory_tree};
+}
+
+/// Values, ids, errors and limits.
+pub mod types {
+    pub(crate) use psdb_core_base::types::*;
+    pub use psdb_core_base::types::{
+        Address, Code, DocumentId, Error, FieldPath, IndexName, Limits, Outcome, Result, ShardId,
+        Timestamp, Value,
+    };
+}
 
 pub use client::{Client, Cursor, Database, Document, Lock, Stored, Transaction};
 pub use cluster::{Cluster, ClusterBuilder};
@@ -149,16 +187,6 @@ pub use master::Master;
 pub use sharding::HashRing;
 #[doc(no_inline)]
 pub use storage::BPlusTree;
-#[cfg(feature = "planted-bugs")]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use types::PlantedBug;
 #[doc(no_inline)]
 pub use types::{Address, Code, FieldPath, IndexName, Limits, Outcome, Result, ShardId, Timestamp};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use types::{
-    ClientId, DatabaseId, Epoch, Generation, GroupId, LogIndex, NodeId, PyError, RequestId, Term,
-    counted, validate_database_name, validate_document_id, validate_field_path,
-    validate_index_name, validate_lock_holder, validate_lock_name, validate_lock_ttl,
-    validate_lock_wait, validate_node_name,
-};
 pub use worker::Worker;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use psdb::env::Env;
-use psdb::storage::Identity;
+use psdb::internal::storage::Identity;
 use psdb::{
     ClientOptions, Cluster, ClusterBuilder, ConnectOptions, Connector, OpenOptions, Shared,
 };

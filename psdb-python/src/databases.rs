@@ -1,7 +1,7 @@
 //! `Databases`: creates, lists and deletes databases, and defines their indexes and constraints.
 
 use psdb::client::{Constraints, Expiry, IndexInfo, Language, Resharding, SearchKind};
-use psdb::protocol::IndexState;
+use psdb::internal::protocol::IndexState;
 use psdb::query::Lambda;
 use pyo3::prelude::*;
 use serde_json::json;

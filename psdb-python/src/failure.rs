@@ -3,7 +3,7 @@
 use std::io;
 
 use psdb::files::FileError;
-use psdb::wire::status;
+use psdb::internal::wire::status;
 use psdb::{Error, Limits};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;

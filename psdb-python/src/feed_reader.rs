@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use psdb::Error;
 use psdb::client::{Event, Feed};
-use psdb::protocol::SkippedDocuments;
+use psdb::internal::protocol::SkippedDocuments;
 use pyo3::prelude::*;
 use tokio::sync::watch;
 

@@ -171,7 +171,7 @@ impl Feeds {
 impl Time {
     fn at(&self, now: Timestamp) -> Result<FeedPlace> {
         match self {
-            Time::Text(text) => psdb::duration::parse_place(text, now),
+            Time::Text(text) => psdb::internal::duration::parse_place(text, now),
             Time::Ago(age) => Ok(FeedPlace::ago(*age, now)),
         }
     }

@@ -4,7 +4,7 @@
 //! its call ends, and [`Grant`] from then on.
 
 use psdb::LockGuard;
-use psdb::protocol::LockLease;
+use psdb::internal::protocol::LockLease;
 use pyo3::prelude::*;
 
 use crate::call::Call;

@@ -2,8 +2,8 @@
 //!
 //! A kept string needs no allocation, knows its hash, and is shared by all dicts of a result.
 
-use psdb::codec::are_equal;
-use psdb::codec::key::head;
+use psdb::internal::codec::are_equal;
+use psdb::internal::codec::key::head;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 

@@ -1,8 +1,8 @@
 //! `Reply`: the result of a call, and the Python objects that it becomes.
 
 use psdb::client::Event;
-use psdb::codec::{ValueOrBytes, ValueRef};
-use psdb::protocol::SkippedDocuments;
+use psdb::internal::codec::{ValueOrBytes, ValueRef};
+use psdb::internal::protocol::SkippedDocuments;
 use psdb::{Document, Value};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyString};

@@ -4,9 +4,10 @@
 //! body of the order beside the caller's selection, so it is the number by which PSDB has sorted.
 
 use psdb::client::{Metric, SearchField};
-use psdb::codec::EncodedDocument;
+use psdb::internal::codec::EncodedDocument;
+use psdb::internal::query::EvalError;
 use psdb::operations::QuerySpec;
-use psdb::query::{EvalError, Lambda, lambda};
+use psdb::query::{Lambda, lambda};
 use psdb::{Limits, Result, Timestamp, Value};
 use pyo3::prelude::*;
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use psdb::client::{Attempt, TransactionOutcome};
+use psdb::client::TransactionOutcome;
+use psdb::internal::client::Attempt;
 use pyo3::prelude::*;
 use tokio::sync::Mutex;
 

@@ -2,7 +2,7 @@
 
 use psdb::Result;
 use psdb::access::{NewToken, hash_password_with};
-use psdb::protocol::{AccessChange, Right};
+use psdb::internal::protocol::{AccessChange, Right};
 use pyo3::prelude::*;
 use serde_json::json;
 

@@ -46,7 +46,7 @@ impl Console {
         let Shown { client, name, is_remote, dev } = shown;
         let (stop, stopping) = watch::channel(false);
         let access = Access::open(client.clone());
-        let api = Api::new(psdb::encryption::client_env(), client, access, &name, stopping.clone());
+        let api = Api::new(psdb::internal::client_env(), client, access, &name, stopping.clone());
         let api = api.with_dev(dev).with_remote_client(is_remote);
         let serving = serve::start_console(&api, hash_of_token(secret), listener, stopping);
         Ok(Console { link, stop, serving })

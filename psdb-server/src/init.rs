@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use psdb::access::hash_password;
-use psdb::protocol::Hidden;
+use psdb::internal::protocol::Hidden;
 
 use crate::exit::ExitError;
 use crate::tls::certs::{self, CertsArguments};
@@ -94,7 +94,7 @@ pub(crate) fn make(arguments: &InitArguments) -> Result<String, ExitError> {
         )));
     }
     let nodes = nodes(arguments)?;
-    psdb::validate_database_name(&arguments.admin).map_err(|_| {
+    psdb::internal::types::validate_database_name(&arguments.admin).map_err(|_| {
         ExitError::usage(format!("--admin '{}': use A-Z a-z 0-9 _ -", arguments.admin))
     })?;
     let password = password(arguments.password_file.as_deref(), &arguments.admin)?;
@@ -249,7 +249,8 @@ fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, ExitError> {
     for (text, is_master) in masters.chain(workers) {
         let wrong = |what: &str| ExitError::usage(format!("'{text}': {what}"));
         let (name, host) = text.split_once('=').ok_or_else(|| wrong("write ID=HOST"))?;
-        psdb::validate_database_name(name).map_err(|_| wrong("an ID has A-Z a-z 0-9 _ -"))?;
+        psdb::internal::types::validate_database_name(name)
+            .map_err(|_| wrong("an ID has A-Z a-z 0-9 _ -"))?;
         if nodes.iter().any(|node| node.name == name) || [CA_DIRECTORY, "client"].contains(&name) {
             return Err(wrong("this ID is taken"));
         }
@@ -261,7 +262,7 @@ fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, ExitError> {
             port.ok_or_else(|| wrong("there are too few ports for this host"))
         };
         let clients = format!("{host}:{}", port(clients)?);
-        psdb::client::parse_url(&clients).map_err(|error| wrong(&error.to_string()))?;
+        psdb::internal::client::parse_url(&clients).map_err(|error| wrong(&error.to_string()))?;
         let peers = format!("{host}:{}", port(peers)?);
         nodes.push(Node { name: name.to_owned(), is_master, clients, peers });
     }

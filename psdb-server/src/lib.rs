@@ -43,14 +43,12 @@ use clap::Parser as _;
 use futures_util::future::LocalBoxFuture;
 
 use args::{NodeArguments, RoleArguments};
-#[doc(hidden)]
 pub use console::{Console, Shown};
 use exit::ExitError;
-use psdb::env::descriptors;
+use psdb::internal::env::descriptors;
 use settings::{NodeSettings, ProcessRole};
 
 /// Runs the command line of this process.
-#[doc(hidden)]
 pub fn main() -> ExitCode {
     // A reload may follow the start of a node at once. Other commands end with their terminal.
     let command = std::env::args_os().nth(1).unwrap_or_default();
@@ -84,7 +82,6 @@ pub fn main() -> ExitCode {
 }
 
 /// Whether this kind of process accepts a file of settings with this text.
-#[doc(hidden)]
 pub fn accepts_settings(kind: &str, text: &str) -> bool {
     toml::from_str(text).is_ok_and(|values| {
         NodeSettings::resolve(kind, NodeArguments { config: None, print_config: true, values })

@@ -2,7 +2,7 @@
 //!
 //! Each prints what it will do and what may be lost, and acts only after a confirmation.
 //!
-//! **See also:** `psdb::master::StoppedMaster` and `psdb::worker::StoppedWorker`, which change the
+//! **See also:** `psdb::internal::master::StoppedMaster` and `psdb::internal::worker::StoppedWorker`, which change the
 //! directory.
 
 use std::io::{IsTerminal as _, Write as _};
@@ -10,9 +10,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use psdb::access::hash_password;
-use psdb::master::{PasswordReset, StoppedMaster};
-use psdb::protocol::Need;
-use psdb::worker::StoppedWorker;
+use psdb::internal::master::{PasswordReset, StoppedMaster};
+use psdb::internal::protocol::Need;
+use psdb::internal::worker::StoppedWorker;
 
 use crate::exit::ExitError;
 use crate::{encryption_key, init};

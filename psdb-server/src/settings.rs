@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use psdb::client::parse_url;
+use psdb::Address;
 use psdb::env::SpillLimits;
-use psdb::protocol::WorkerTraits;
-use psdb::{Address, duration, validate_database_name};
+use psdb::internal::client::parse_url;
+use psdb::internal::duration;
+use psdb::internal::protocol::WorkerTraits;
+use psdb::internal::types::validate_database_name;
 
 use crate::access::AuditMode;
 use crate::args::{LogFormat, NodeArguments, OnOff, TlsMode, UsersMode, Values};
@@ -156,7 +158,8 @@ fn read_file(path: &Path) -> Result<Values, ExitError> {
         &mut values.first_user,
         &mut values.service_account,
     ];
-    psdb::relative_to::resolve(values.relative_to.as_deref(), path, paths).map_err(wrong)?;
+    psdb::internal::relative_to::resolve(values.relative_to.as_deref(), path, paths)
+        .map_err(wrong)?;
     Ok(values)
 }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::protocol::Hidden;
+use psdb_core::internal::protocol::Hidden;
 use tokio::sync::Mutex;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;

@@ -4,7 +4,7 @@
 //! and the SHA-256 hash of a token: a token is random and long, so a slow hash would not protect it
 //! better.
 //!
-//! **See also:** `psdb_core::protocol`, for permissions.
+//! **See also:** `psdb_core::internal::protocol`, for permissions.
 
 mod login;
 mod password;
@@ -13,7 +13,6 @@ mod token;
 
 pub use login::Credentials;
 pub(crate) use login::{Login, LoginToken};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use password::hash_password_with;
 pub use password::{hash_password, is_password};
 pub(crate) use secret_file::decode_secret;

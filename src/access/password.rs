@@ -2,7 +2,7 @@
 
 use argon2::password_hash::{PasswordHash, PasswordHasher as _, PasswordVerifier as _, SaltString};
 use argon2::{Argon2, Params};
-use psdb_core::protocol::Hidden;
+use psdb_core::internal::protocol::Hidden;
 use psdb_core::{Error, Result};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -11,7 +11,7 @@ const SHORTEST: usize = 8;
 /// The longest password, in bytes.
 const LONGEST: usize = 1_024;
 
-/// Hashes a password for [`psdb_core::protocol::AccessChange`].
+/// Hashes a password for [`psdb_core::internal::protocol::AccessChange`].
 ///
 /// # Errors
 ///
@@ -31,7 +31,6 @@ pub fn hash_password(password: &str) -> Result<Hidden<String>> {
 }
 
 /// As [`hash_password`], with the salt from [`psdb_core::Client::password_salt`] if there is one.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn hash_password_with(password: &str, salt: Option<[u8; 16]>) -> Result<Hidden<String>> {
     if password.chars().count() < SHORTEST || password.len() > LONGEST {
         return Err(Error::InvalidRequest {

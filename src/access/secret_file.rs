@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use psdb_core::protocol::Hidden;
+use psdb_core::internal::protocol::Hidden;
 
 /// Returns the text of a file with a password or a token, without a byte order mark.
 ///

@@ -1,6 +1,6 @@
 //! Makes tokens for programs: `psdb_` and 256 random bits.
 
-use psdb_core::protocol::{Hidden, TokenHash};
+use psdb_core::internal::protocol::{Hidden, TokenHash};
 use psdb_core::{Error, Outcome, Result};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -10,7 +10,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 pub struct NewToken {
     /// The token. Only its user has it.
     pub text: Hidden<String>,
-    /// Its hash, for [`psdb_core::protocol::AccessChange::CreateToken`].
+    /// Its hash, for [`psdb_core::internal::protocol::AccessChange::CreateToken`].
     pub hash: Hidden<TokenHash>,
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use psdb_core::protocol::Hidden;
+use psdb_core::internal::protocol::Hidden;
 use psdb_core::{Client, Error, Result};
 
 use super::ConnectOptions;

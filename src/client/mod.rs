@@ -14,7 +14,7 @@
 
 mod connector;
 mod routed;
-mod url;
+pub(crate) mod url;
 
 use std::time::Duration;
 
@@ -23,8 +23,7 @@ use psdb_core::Result;
 pub use connector::Connector;
 #[doc(no_inline)]
 pub use psdb_core::client::*;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use url::parse_url;
+pub(crate) use url::parse_url;
 
 /// How a client connects and behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

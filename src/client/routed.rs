@@ -23,8 +23,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use psdb_core::env::{Env, Instant};
-use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
+use psdb_core::env::Env;
+use psdb_core::internal::env::Instant;
+use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
 use psdb_core::{Address, Error, Outcome};
 
 use crate::access::Credentials;
@@ -32,7 +33,7 @@ use crate::proto::internal as proto;
 use crate::tls::TlsDialer;
 use crate::transport::{Acquaintance, AddressBook, DialFailure, Dialer, Hello, Lanes, NodeEntry};
 use crate::wire::node_entry;
-use psdb_core::env::lock::{Mutex, rank};
+use psdb_core::internal::env::lock::{Mutex, rank};
 
 /// The shortest time between two refreshes of the address book.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);

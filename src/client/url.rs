@@ -13,9 +13,9 @@ use psdb_core::{Address, Error, Result};
 /// # Examples
 ///
 /// ```
-/// let seeds = psdb::client::parse_url("psdb://db1:50050,[::1]:50051")?;
+/// let seeds = psdb::internal::client::parse_url("psdb://db1:50050,[::1]:50051")?;
 /// assert_eq!(seeds, ["db1:50050".into(), "[::1]:50051".into()]);
-/// assert!(psdb::client::parse_url("psdb://db1").is_err());
+/// assert!(psdb::internal::client::parse_url("psdb://db1").is_err());
 /// # Ok::<(), psdb::Error>(())
 /// ```
 pub fn parse_url(url: &str) -> Result<Vec<Address>> {

@@ -23,12 +23,12 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use psdb_core::env::{Env, RealDisk};
-use psdb_core::storage::{DataKeys, StorageError};
+use psdb_core::env::Env;
+use psdb_core::internal::env::RealDisk;
+use psdb_core::internal::storage::{DataKeys, StorageError};
 use psdb_core::{EncryptionKey, Error, Result};
 use psdb_operations::encryption::ALGORITHMS;
-#[doc(hidden)]
-pub use psdb_operations::encryption::client_env;
+pub(crate) use psdb_operations::encryption::client_env;
 
 use crate::access::decode_secret;
 

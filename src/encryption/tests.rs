@@ -1,7 +1,7 @@
 //! Proves that the algorithms are those of the manual, that every form of a text is the same key,
 //! and that temporary files return what was written.
 
-use psdb_core::env::OpenMode;
+use psdb_core::internal::env::OpenMode;
 
 use super::*;
 

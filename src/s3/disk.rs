@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use object_store::path::Path as ObjectPath;
-use psdb_core::env::{Disk, DiskStats, File, OpenMode, Sharing, Space};
+use psdb_core::internal::env::{Disk, DiskStats, File, OpenMode, Sharing, Space};
 use tokio::sync::Mutex;
 
 use super::bucket::{Bucket, Version, explain};

@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use object_store::path::Path as ObjectPath;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, UpdateVersion};
-use psdb_core::env::{Env, Sharing};
+use psdb_core::env::Env;
+use psdb_core::internal::env::Sharing;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 

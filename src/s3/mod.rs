@@ -38,7 +38,7 @@ mod upload;
 use std::path::Path;
 use std::sync::Arc;
 
-use psdb_core::env::Disk;
+use psdb_core::internal::env::Disk;
 
 use bucket::{Bucket, Limits};
 use disk::S3Disk;

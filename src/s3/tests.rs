@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use object_store::memory::InMemory;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
-use psdb_core::env::{Disk, OpenMode, Sharing};
+use psdb_core::internal::env::{Disk, OpenMode, Sharing};
 use psdb_core::{Client, Cluster, Error};
 use serde_json::json;
 

@@ -15,7 +15,7 @@ use object_store::{
     Attribute, Attributes, Error, GetOptions, MultipartUpload, PutMode, PutMultipartOptions,
     PutOptions, PutPayload, PutResult, UpdateVersion,
 };
-use psdb_core::env::TemporaryFile;
+use psdb_core::internal::env::TemporaryFile;
 use tokio::sync::SemaphorePermit;
 
 use super::bucket::{Bucket, SENDING_BYTES, Version, etag, explain};

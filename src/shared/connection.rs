@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use psdb_core::Address;
-use psdb_core::env::lock::{Mutex, rank};
-use psdb_core::env::{Env, timeout};
-use psdb_core::protocol::kind_of_request;
-use psdb_core::transport::{Message, Service, TransportError};
+use psdb_core::env::Env;
+use psdb_core::internal::env::lock::{Mutex, rank};
+use psdb_core::internal::env::timeout;
+use psdb_core::internal::protocol::kind_of_request;
+use psdb_core::internal::transport::{Message, Service, TransportError};
 use tokio::sync::{Notify, mpsc};
 
 use super::frame::{self, ReplyFrame};
@@ -203,8 +204,8 @@ mod tests {
 
     use futures_util::future::join_all;
     use futures_util::{FutureExt as _, poll};
-    use psdb_core::GroupId;
-    use psdb_core::protocol::{Framed as _, ShardRequest};
+    use psdb_core::internal::protocol::{Framed as _, ShardRequest};
+    use psdb_core::internal::types::GroupId;
     use tokio::net::UnixStream;
 
     use super::*;

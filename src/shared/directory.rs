@@ -19,9 +19,10 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use psdb_core::env::encryption::Keyring;
-use psdb_core::env::{Disk as _, Env, RealDisk};
-use psdb_core::storage::{Identity, keyring_of};
+use psdb_core::env::Env;
+use psdb_core::internal::env::encryption::Keyring;
+use psdb_core::internal::env::{Disk as _, RealDisk};
+use psdb_core::internal::storage::{Identity, keyring_of};
 use psdb_core::{EncryptionKey, Error, Result};
 use rustix::fs::{AtFlags, FileType, Mode, chmodat, statat};
 use tokio::net::{UnixListener, UnixStream};

@@ -10,7 +10,7 @@
 //!
 //! **See also:** `socket`, which reads and writes the frames.
 
-use psdb_core::env::encryption::Keyring;
+use psdb_core::internal::env::encryption::Keyring;
 
 use crate::proto::internal as proto;
 use crate::transport::MESSAGE_LIMIT_BYTES;

@@ -19,9 +19,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::env::encryption::Keyring;
-use psdb_core::env::{Env, Instant, sleep, timeout};
-use psdb_core::transport::BoxFuture;
+use psdb_core::env::Env;
+use psdb_core::internal::env::encryption::Keyring;
+use psdb_core::internal::env::{Instant, sleep, timeout};
+use psdb_core::internal::transport::BoxFuture;
 use psdb_core::{Cluster, Error, Outcome, Result};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;

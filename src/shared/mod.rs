@@ -51,7 +51,8 @@ mod spinner;
 use std::fmt;
 use std::path::Path;
 
-use psdb_core::env::{DiskStats, Env, fork};
+use psdb_core::env::Env;
+use psdb_core::internal::env::{DiskStats, fork};
 use psdb_core::{Client, ClientOptions, EncryptionKey, Result};
 
 #[cfg(not(unix))]
@@ -171,7 +172,6 @@ impl Shared {
     }
 
     /// How often this process has used the disk for the database.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn disk_stats(&self) -> DiskStats {
         self.env.disk().stats()
     }

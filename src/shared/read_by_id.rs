@@ -6,11 +6,11 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use psdb_core::DatabaseId;
-use psdb_core::protocol::{
+use psdb_core::internal::protocol::{
     Framed as _, Reply, RequestOptions, ShardEnvelope, ShardRequest, ShardResponse, kind_of_request,
 };
-use psdb_core::transport::{Message, Service, Transport};
+use psdb_core::internal::transport::{Message, Service, Transport};
+use psdb_core::internal::types::DatabaseId;
 
 /// Keeps other requests from being decoded twice.
 static KIND_OF_GET: LazyLock<Option<u8>> = LazyLock::new(|| {
@@ -38,7 +38,8 @@ mod tests {
 
     use std::time::Duration;
 
-    use psdb_core::{Address, Cluster, GroupId};
+    use psdb_core::internal::types::GroupId;
+    use psdb_core::{Address, Cluster};
 
     use super::*;
 

@@ -13,13 +13,14 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use psdb_core::env::{Instant, fork, timeout};
-use psdb_core::protocol::{Reply, ShardResponse};
-use psdb_core::query::{Brief, BriefAnswer};
-use psdb_core::transport::{
+use psdb_core::internal::env::{Instant, fork, timeout};
+use psdb_core::internal::protocol::{Reply, ShardResponse};
+use psdb_core::internal::query::{Brief, BriefAnswer};
+use psdb_core::internal::transport::{
     BoxFuture, Found, Handler, Message, Transport, TransportError, Unencoded,
 };
-use psdb_core::{Address, DatabaseId, DocumentId, Error, Result, ShardId};
+use psdb_core::internal::types::DatabaseId;
+use psdb_core::{Address, DocumentId, Error, Result, ShardId};
 use tokio::sync::watch;
 
 use super::connection::OwnerConnection;

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use prost::Message as _;
-use psdb_core::env::encryption::Keyring;
-use psdb_core::env::{sleep, timeout};
-use psdb_core::transport::{Message, Service, Transport};
-use psdb_core::{Address, GroupId};
+use psdb_core::Address;
+use psdb_core::internal::env::encryption::Keyring;
+use psdb_core::internal::env::{sleep, timeout};
+use psdb_core::internal::transport::{Message, Service, Transport};
+use psdb_core::internal::types::GroupId;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
@@ -179,7 +180,7 @@ async fn handle(cluster: &dyn Transport, message: proto::Message) -> reply::Resu
     }
     match cluster.call(&Address::from(to), message).await {
         Ok(body) => reply::Result::Body(body),
-        Err(psdb_core::transport::TransportError::NotSent { reason, .. }) => {
+        Err(psdb_core::internal::transport::TransportError::NotSent { reason, .. }) => {
             reply::Result::Refused(reason)
         }
         Err(error) => reply::Result::Failed(error.to_string()),
@@ -218,9 +219,9 @@ mod tests {
     //! waiting feeds leave room for other requests.
 
     use bytes::Bytes;
-    use psdb_core::DatabaseId;
-    use psdb_core::protocol::{FeedRequest, Framed as _, ShardRequest, Stamp, Wanted};
-    use psdb_core::transport::{BoxFuture, TransportError};
+    use psdb_core::internal::protocol::{FeedRequest, Framed as _, ShardRequest, Stamp, Wanted};
+    use psdb_core::internal::transport::{BoxFuture, TransportError};
+    use psdb_core::internal::types::DatabaseId;
 
     use super::*;
 

@@ -14,8 +14,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use psdb_core::env::lock::{Mutex, rank};
-use psdb_core::env::{Env, sleep};
+use psdb_core::env::Env;
+use psdb_core::internal::env::lock::{Mutex, rank};
+use psdb_core::internal::env::sleep;
 use rustix::buffer::spare_capacity;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use psdb_core::env::Instant;
+use psdb_core::internal::env::Instant;
 
 /// The number of spins that may fail in a row before the backoff begins. One failure proves little:
 /// a process that sleeps once makes the next spin of the other process fail too.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use psdb_core::env::Instant;
+use psdb_core::internal::env::Instant;
 
 use super::socket::FrameReader;
 use super::spin::Spin;

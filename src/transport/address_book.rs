@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use psdb_core::Address;
 use psdb_core::cluster::NodeRole;
 
-use psdb_core::env::lock::{Mutex, rank};
+use psdb_core::internal::env::lock::{Mutex, rank};
 
 /// A node and its two addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]

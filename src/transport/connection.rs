@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use psdb_core::Address;
 use psdb_core::env::{Env, Task};
-use psdb_core::transport::{Message, Service, TransportError};
-use psdb_core::{Address, GroupId};
+use psdb_core::internal::transport::{Message, Service, TransportError};
+use psdb_core::internal::types::GroupId;
 use tokio::sync::mpsc;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use psdb_core::Address;
 use psdb_core::env::Env;
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 
 use super::Connection;
 use super::exchange::LARGE_BYTES;
@@ -18,7 +18,7 @@ use super::link::Link;
 use super::protection::{DialFailure, Protection};
 use crate::access::{Credentials, Login};
 use crate::tls::TlsDialer;
-use psdb_core::env::lock::{Mutex, rank};
+use psdb_core::internal::env::lock::{Mutex, rank};
 
 /// How many connections a [`Dialer`] keeps to one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{Stream, unfold};
-use psdb_core::env::Instant;
-use psdb_core::env::lock::{Mutex, rank};
+use psdb_core::internal::env::Instant;
+use psdb_core::internal::env::lock::{Mutex, rank};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::proto::internal as proto;

@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb_core::Address;
 use psdb_core::env::{Env, Task};
-use psdb_core::transport::{Message, TransportError};
+use psdb_core::internal::transport::{Message, TransportError};
 use tokio::sync::{Notify, watch};
 
 use super::connection::{self, Connection};

@@ -11,7 +11,7 @@
 //! snapshot fills only the windows and buffers of its own connection. A client has only the data
 //! lane.
 //!
-//! This module also exports everything of `psdb_core::transport`.
+//! This module also exports everything of `psdb_core::internal::transport`.
 //!
 //! Invariants:
 //! 1. The error *not sent* means that the message never left this process, or that the receiver
@@ -33,7 +33,7 @@ pub use address_book::{AddressBook, NodeEntry};
 pub use dialer::{Dialer, Lanes};
 pub use exchange::{LARGE_BYTES, MESSAGE_LIMIT_BYTES, QUEUE, in_batches, wanted_in_batches};
 pub use handshake::{Acquaintance, Hello, PROTOCOL, VERSION, check_protocol};
-pub use psdb_core::transport::*;
+pub use psdb_core::internal::transport::*;
 
 pub(crate) use connection::Connection;
 // The socket of a shared directory batches calls in the same way.
@@ -46,8 +46,7 @@ pub(crate) use {
 
 /// Whether a message asks for records of a feed. Such long polls have limits of their own: each
 /// reader with a filter has one at each shard, and thousands would leave no room for writes.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn is_feed_poll(message: &crate::proto::internal::Message) -> bool {
     message.service() == crate::proto::internal::Service::Shard
-        && psdb_core::protocol::is_feed_poll(&message.body)
+        && psdb_core::internal::protocol::is_feed_poll(&message.body)
 }

@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use psdb_core::protocol::{Framed as _, Reply};
-use psdb_core::transport::{Message, Service};
+use psdb_core::internal::protocol::{Framed as _, Reply};
+use psdb_core::internal::transport::{Message, Service};
 use psdb_core::{Address, Error};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};

@@ -1,6 +1,6 @@
 //! Converts masters, workers and shards into protobuf.
 
-use psdb_core::protocol::{MasterInfo, ShardInfo, WorkerInfo, WorkerStatus};
+use psdb_core::internal::protocol::{MasterInfo, ShardInfo, WorkerInfo, WorkerStatus};
 
 use crate::proto::v1;
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 use psdb_core::client::{
     Constraints, DatabaseSummary, Expiry, ExpiryInfo, IndexInfo, SearchKind, TimeUnit,
 };
-use psdb_core::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, IndexState, ShardStats};
+use psdb_core::internal::protocol::{
+    DatabaseInfo, DatabaseState, IndexDefinition, IndexState, ShardStats,
+};
 
 use crate::proto::v1;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use psdb_core::client::{Inserted, Updated};
-use psdb_core::protocol::SkippedDocuments;
+use psdb_core::internal::protocol::SkippedDocuments;
 use psdb_core::{Document, Error, Result};
 
 use super::status;

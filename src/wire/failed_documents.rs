@@ -3,7 +3,7 @@
 //! Invariant: if any document may be stored, its code is `FAILED_PRECONDITION`. No client or proxy
 //! retries that, and a retry would store this document again.
 
-use psdb_core::types::counted;
+use psdb_core::internal::types::counted;
 use psdb_core::{Error, Outcome, Value};
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt as _};

@@ -1,7 +1,7 @@
 //! Converts locks into protobuf.
 
 use psdb_core::Timestamp;
-use psdb_core::protocol::LockInfo;
+use psdb_core::internal::protocol::LockInfo;
 
 use crate::proto::v1;
 

@@ -8,7 +8,7 @@
 //!
 //! **See also:** [`Operation`], from which the permission, the limit and the audit line follow.
 
-use psdb_core::protocol::{Need, Operation};
+use psdb_core::internal::protocol::{Need, Operation};
 
 use super::audit_value::AuditValue;
 use crate::proto::v1;

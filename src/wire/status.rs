@@ -49,7 +49,7 @@ const CUT: &str = " [...] ";
 /// # Examples
 ///
 /// ```
-/// use psdb::wire::status;
+/// use psdb::internal::wire::status;
 ///
 /// let error = psdb::Error::DatabaseNotFound { name: "users".into() };
 /// let status = status::from_error(&error);
@@ -63,7 +63,6 @@ pub fn from_error(error: &Error) -> Status {
 
 /// As [`from_error`], for a server that knows which field of its request is wrong. Without `field`
 /// the status names the field in which most requests have such a mistake.
-#[doc(hidden)]
 pub fn from_error_in(error: &Error, field: Option<&str>) -> Status {
     with_details(error, field, None)
 }

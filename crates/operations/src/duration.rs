@@ -32,8 +32,8 @@ pub const AGE_UNITS: [(&str, u64); 5] =
 /// ```
 /// use std::time::Duration;
 ///
-/// assert_eq!(psdb::duration::parse("2m"), Ok(Duration::from_secs(120)));
-/// assert!(psdb::duration::parse("soon").is_err());
+/// assert_eq!(psdb::internal::duration::parse("2m"), Ok(Duration::from_secs(120)));
+/// assert!(psdb::internal::duration::parse("soon").is_err());
 /// ```
 pub fn parse(text: &str) -> Result<Duration, String> {
     let duration = with_unit(text).filter(|it| (MIN_DURATION..=MAX_DURATION).contains(it));
@@ -50,7 +50,8 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 /// # Examples
 ///
 /// ```
-/// use psdb::{Timestamp, duration::parse_time};
+/// use psdb::Timestamp;
+/// use psdb::internal::duration::parse_time;
 ///
 /// let now = Timestamp(1_800_000_060_000);
 /// for text in ["2027-01-15T08:00:00Z", "2027-01-15 09:00+01:00", "1800000000000", "1m ago"] {
@@ -77,7 +78,9 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, Error> {
 /// # Examples
 ///
 /// ```
-/// use psdb::{Timestamp, client::FeedPlace, duration::parse_place};
+/// use psdb::Timestamp;
+/// use psdb::client::FeedPlace;
+/// use psdb::internal::duration::parse_place;
 ///
 /// let time = Timestamp(1_800_000_000_250);
 /// assert_eq!(parse_place("2027-01-15T08:00:00.250Z", time), Ok(time.into()));

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use psdb::client::{Expiry, NamedRequest, Retention};
 use psdb::files::{Export, Import};
+use psdb::internal::protocol::{AccessChange, Need, Right};
+use psdb::internal::wire::methods::{HTTP_ROUTES, METHODS};
 use psdb::operations::{Documents, Effect, GroupOrder, GroupSpec, LimitClass, Operation};
 use psdb::proto::v1;
-use psdb::protocol::{AccessChange, Need, Right};
-use psdb::wire::methods::{HTTP_ROUTES, METHODS};
 use psdb::{Address, Client, Connector, Database, DocumentId, Lock, ShardId, Transaction};
 
 use crate::parse;
@@ -236,7 +236,7 @@ fn in_rust(operation: Operation) -> Cell {
 }
 
 fn changes_of_users() -> Vec<AccessChange> {
-    use psdb::protocol::Hidden;
+    use psdb::internal::protocol::Hidden;
     let name = String::new;
     let right = || Right::parse("read").expect("it is a right");
     let (hash, lifetime) = (Hidden([0; 32]), Duration::ZERO);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use psdb::protocol::Right;
+use psdb::internal::protocol::Right;
 
 /// An action on users.
 #[derive(Clone, Debug, PartialEq, Eq)]

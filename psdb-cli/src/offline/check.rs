@@ -12,16 +12,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use psdb::codec::frame;
+use psdb::Error;
 use psdb::env::Env;
-use psdb::metadata::{Command, Metadata};
-use psdb::raft::{Findings, LogRepair, Mended, Offline};
-use psdb::shard::{Shard, prepared_writes};
-use psdb::storage::store::TreeReport;
-use psdb::storage::wal::WalReport;
-use psdb::storage::{DataKeys, PageCache, RecoveredStream, StorageError, Store};
-use psdb::worker::UnsoundConstraint;
-use psdb::{Error, GroupId};
+use psdb::internal::codec::frame;
+use psdb::internal::metadata::{Command, Metadata};
+use psdb::internal::raft::{Findings, LogRepair, Mended, Offline};
+use psdb::internal::shard::{Shard, prepared_writes};
+use psdb::internal::storage::store::TreeReport;
+use psdb::internal::storage::wal::WalReport;
+use psdb::internal::storage::{DataKeys, PageCache, RecoveredStream, StorageError, Store};
+use psdb::internal::types::GroupId;
+use psdb::internal::worker::UnsoundConstraint;
 
 use super::constraints::{self, SoundFiles};
 use super::prepared::{Outcomes, Votes, trees_of};

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use psdb::env::Env;
-use psdb::metadata::Metadata;
-use psdb::raft::{Offline, StateError, StateMachine};
-use psdb::shard::Shard;
-use psdb::storage::{PageCache, RecoveredStream, Snapshot, Store};
-use psdb::worker::{ConstraintAudit, UnsoundConstraint};
-use psdb::{Cluster, Error, GroupId};
+use psdb::internal::metadata::Metadata;
+use psdb::internal::raft::{Offline, StateError, StateMachine};
+use psdb::internal::shard::Shard;
+use psdb::internal::storage::{PageCache, RecoveredStream, Snapshot, Store};
+use psdb::internal::types::GroupId;
+use psdb::internal::worker::{ConstraintAudit, UnsoundConstraint};
+use psdb::{Cluster, Error};
 
 use super::is_only_worker;
 use super::prepared::trees_of;

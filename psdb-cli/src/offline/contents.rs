@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use psdb::codec::EncodedDocument;
-use psdb::shard::{ShardView, documents_tree};
-use psdb::storage::Snapshot;
-use psdb::{DatabaseId, Value};
+use psdb::Value;
+use psdb::internal::codec::EncodedDocument;
+use psdb::internal::shard::{ShardView, documents_tree};
+use psdb::internal::storage::Snapshot;
+use psdb::internal::types::DatabaseId;
 
 use crate::output::simple::counted;
 

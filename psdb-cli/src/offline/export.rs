@@ -17,14 +17,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use psdb::codec::EncodedDocument;
 use psdb::env::Env;
 use psdb::files::{DocumentWriter, ExportOptions, FileFormat};
-use psdb::metadata::Metadata;
-use psdb::raft::{Offline, Salvaged, StateError};
-use psdb::shard::{PreparedWrites, Shard, documents_tree};
-use psdb::storage::RecoveredStream;
-use psdb::{DatabaseId, Error, GroupId, Timestamp};
+use psdb::internal::codec::EncodedDocument;
+use psdb::internal::metadata::Metadata;
+use psdb::internal::raft::{Offline, Salvaged, StateError};
+use psdb::internal::shard::{PreparedWrites, Shard, documents_tree};
+use psdb::internal::storage::RecoveredStream;
+use psdb::internal::types::{DatabaseId, GroupId};
+use psdb::{Error, Timestamp};
 
 use super::contents::DirectoryContents;
 use super::prepared::{Outcomes, Votes, trees_of};

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use psdb::Error;
 use psdb::env::Env;
-use psdb::metadata::Metadata;
-use psdb::protocol::DatabaseState;
-use psdb::raft::Offline;
-use psdb::storage::{Identity, RecoveredStream};
-use psdb::{Error, GroupId};
+use psdb::internal::metadata::Metadata;
+use psdb::internal::protocol::DatabaseState;
+use psdb::internal::raft::Offline;
+use psdb::internal::storage::{Identity, RecoveredStream};
+use psdb::internal::types::GroupId;
 
 use super::Damage;
 use crate::failure::Failure;

@@ -20,12 +20,13 @@ mod prepared;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use psdb::Error;
 use psdb::env::Env;
-use psdb::metadata::Metadata;
-use psdb::raft::Offline;
-use psdb::storage::wal::WalReport;
-use psdb::storage::{Identity, RecoveredStream, StorageError, store};
-use psdb::{Error, GroupId};
+use psdb::internal::metadata::Metadata;
+use psdb::internal::raft::Offline;
+use psdb::internal::storage::wal::WalReport;
+use psdb::internal::storage::{Identity, RecoveredStream, StorageError, store};
+use psdb::internal::types::GroupId;
 
 use crate::failure::Failure;
 use crate::output::{Json, Output};

@@ -11,10 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use psdb::raft::{Salvaged, StateError};
-use psdb::shard::{PreparedWrites, Shard, committed_transactions, prepared_writes};
-use psdb::storage::Snapshot;
-use psdb::{GroupId, ShardId};
+use psdb::ShardId;
+use psdb::internal::raft::{Salvaged, StateError};
+use psdb::internal::shard::{PreparedWrites, Shard, committed_transactions, prepared_writes};
+use psdb::internal::storage::Snapshot;
+use psdb::internal::types::GroupId;
 
 use crate::output::Json;
 use crate::output::simple::plural;

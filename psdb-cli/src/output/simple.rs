@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-pub(crate) use psdb::counted;
-pub(crate) use psdb::duration::{AGE_UNITS, age};
+pub(crate) use psdb::internal::duration::{AGE_UNITS, age};
+pub(crate) use psdb::internal::types::counted;
 use unicode_width::UnicodeWidthStr as _;
 
 /// A cell with more characters does not widen its column. It moves only the rest of its own row.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use psdb::protocol::Right;
+use psdb::internal::protocol::Right;
 
 use super::{Parsed, Parser, once};
 use crate::command::User;

@@ -356,7 +356,7 @@ struct Scratch {
 impl Scratch {
     /// Checks that a directory does not exist yet or is empty.
     fn within(directory: &str) -> std::result::Result<Scratch, Failure> {
-        if psdb::backup::is_s3_url(Path::new(directory)) {
+        if psdb::internal::backup::is_s3_url(Path::new(directory)) {
             return Err(Failure::usage("'in' needs a directory of this machine"));
         }
         let is_new = match fs::read_dir(directory).map(|mut entries| entries.next()) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use psdb::client::{ClusterStatus, DatabaseSummary, NodeDisk, Problem};
 use psdb::cluster::NodeState;
-use psdb::protocol::{MasterInfo, ProblemKind, ShardInfo, WorkerInfo, WorkerStatus};
+use psdb::internal::protocol::{MasterInfo, ProblemKind, ShardInfo, WorkerInfo, WorkerStatus};
 use psdb::{Address, Client};
 
 use super::{Done, Runner};

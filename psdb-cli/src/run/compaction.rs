@@ -1,6 +1,6 @@
 //! `compact`: returns unused disk space now, and shows the size of each worker.
 
-use psdb::protocol::CompactedWorker;
+use psdb::internal::protocol::CompactedWorker;
 
 use super::{Done, Runner};
 use crate::output::Json;

@@ -1,7 +1,7 @@
 //! `create`, `use`, `list`, `delete` and `clear`.
 
 use psdb::client::CreateDatabase;
-use psdb::validate_database_name;
+use psdb::internal::types::validate_database_name;
 
 use super::{Done, Runner};
 use crate::output::Json;

@@ -130,7 +130,7 @@ impl Runner {
     pub(super) async fn place(&self, text: &str) -> Result<FeedPlace, Failure> {
         match text {
             "start" => Ok(self.feed_start().await?.into()),
-            _ => Ok(psdb::duration::parse_place(text, self.client().now())?),
+            _ => Ok(psdb::internal::duration::parse_place(text, self.client().now())?),
         }
     }
 

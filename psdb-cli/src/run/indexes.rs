@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use psdb::client::{CreateIndex, IndexInfo, SearchKind, UniqueIndex};
-use psdb::protocol::IndexState;
+use psdb::internal::protocol::IndexState;
 use psdb::{Error, FieldPath};
 use tokio::time::Instant;
 

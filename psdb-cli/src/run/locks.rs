@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use psdb::protocol::{LockInfo, LockLease};
+use psdb::internal::protocol::{LockInfo, LockLease};
 
 use super::{Done, Runner};
 use crate::command::Lock;

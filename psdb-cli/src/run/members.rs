@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use psdb::protocol::{ShardInfo, WorkerInfo, WorkerStatus};
+use psdb::internal::protocol::{ShardInfo, WorkerInfo, WorkerStatus};
 use psdb::{Address, Client, Error, ShardId};
 
 use super::{Done, Runner};

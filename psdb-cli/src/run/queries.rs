@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use psdb::client::Stale;
+use psdb::internal::protocol::SkippedDocuments;
 use psdb::operations::{Documents, GroupRow, GroupSpec, QuerySpec, Reading, Rows};
-use psdb::protocol::SkippedDocuments;
 use psdb::query::PlanTree;
 
 use super::suggestions::Doubt;

@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
+use psdb::internal::protocol::SkippedDocuments;
 use psdb::operations::{Description, Documents, QuerySpec};
-use psdb::protocol::SkippedDocuments;
 use psdb::{Error, FieldPath, Value};
 use tokio::time::timeout;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use psdb::Client;
 use psdb::access::{NewToken, hash_password};
-use psdb::protocol::{AccessChange, AccessRules, UserRecord};
+use psdb::internal::protocol::{AccessChange, AccessRules, UserRecord};
 
 use super::{Done, Runner};
 use crate::command::User;
@@ -102,7 +102,7 @@ impl Runner {
 async fn hashed(
     name: &str,
     file: Option<&Path>,
-) -> Result<psdb::protocol::Hidden<String>, Failure> {
+) -> Result<psdb::internal::protocol::Hidden<String>, Failure> {
     let password = new_password(name, file).await?;
     Ok(hash_password(&password.0)?)
 }

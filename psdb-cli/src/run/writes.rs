@@ -5,8 +5,8 @@
 //! documents.
 
 use psdb::DocumentId;
+use psdb::internal::protocol::SkippedDocuments;
 use psdb::operations::{ChangedMany, Edit, QuerySpec, Returned, WriteSpec};
-use psdb::protocol::SkippedDocuments;
 
 use super::queries::skipped_fields;
 use super::suggestions::Doubt;

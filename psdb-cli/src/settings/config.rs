@@ -141,7 +141,7 @@ impl Config {
             encryption_key_file,
             backup_key_file,
         ];
-        psdb::relative_to::resolve(file.relative_to.as_deref(), path, paths)
+        psdb::internal::relative_to::resolve(file.relative_to.as_deref(), path, paths)
             .map_err(|reason| mistake(&reason))?;
         if config.masters.is_some() && config.data_dir.is_some() {
             return Err(mistake("[client] has both masters and data-dir; give one of them"));

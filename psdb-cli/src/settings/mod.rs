@@ -12,7 +12,7 @@ pub(crate) mod security;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use psdb::duration;
+use psdb::internal::duration;
 use psdb::query::Parameters;
 
 use crate::failure::Failure;

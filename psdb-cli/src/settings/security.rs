@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use psdb::Connector;
-use psdb::protocol::Hidden;
+use psdb::internal::protocol::Hidden;
 
 use super::config::Config;
 use crate::failure::Failure;

@@ -23,8 +23,8 @@
 //! **Not supported:** completion of ids and nodes.
 
 use psdb::client::Language;
+use psdb::internal::query::words;
 use psdb::operations::Description;
-use psdb::query::words;
 use rustyline::Context;
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use psdb::wire::status;
+use psdb::internal::wire::status;
 use psdb::{Error, Outcome};
 
 use crate::support;
@@ -244,7 +244,7 @@ fn errors() -> Vec<Error> {
         Error::LambdaRaised { id: "a".into(), raised: text() },
         Error::PartlyDone { changed: 1, cause: Box::new(Error::InvalidRequest { reason: text() }) },
         Error::DatabaseNotFound { name: text() },
-        Error::DatabaseGone { database: psdb::DatabaseId(1) },
+        Error::DatabaseGone { database: psdb::internal::types::DatabaseId(1) },
         Error::DatabaseExists { name: text() },
         Error::DocumentNotFound { id: "a".into() },
         Error::DocumentExists { id: "a".into() },
@@ -261,7 +261,7 @@ fn errors() -> Vec<Error> {
         Error::DeadlineExceeded { what: text(), after: Duration::ZERO, outcome },
         Error::Overloaded { what: text(), waiting: 1, limit: 1 },
         Error::DiskFull { path: text(), free_bytes: 1, reserve_bytes: 1 },
-        Error::SessionEvicted { what: text(), horizon: psdb::LogIndex(1) },
+        Error::SessionEvicted { what: text(), horizon: psdb::internal::types::LogIndex(1) },
         Error::ContentLost { id: "a".into(), version: 2 },
         Error::CursorExpired { what: text() },
         Error::Corrupt { path: text(), offset: 1, reason: text() },

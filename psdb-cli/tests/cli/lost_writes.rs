@@ -4,11 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use psdb::GroupId;
-use psdb::codec::frame;
 use psdb::env::Env;
-use psdb::metadata::Command;
-use psdb::raft::Offline;
+use psdb::internal::codec::frame;
+use psdb::internal::metadata::Command;
+use psdb::internal::raft::Offline;
+use psdb::internal::types::GroupId;
 
 use crate::support::{Conversation, Ran, run};
 

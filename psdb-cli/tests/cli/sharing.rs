@@ -383,10 +383,10 @@ fn opening_waits_for_a_long_recovery_and_refuses_another_protocol() {
     let begun = Instant::now();
     stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     while begun.elapsed() < Duration::from_millis(2_500) {
-        greet(&mut stream, psdb::transport::PROTOCOL, false);
+        greet(&mut stream, psdb::internal::transport::PROTOCOL, false);
         assert!(std::io::Read::read(&mut stream, &mut [0]).is_err(), "it waits, and is silent");
     }
-    greet(&mut stream, psdb::transport::PROTOCOL + 1, true);
+    greet(&mut stream, psdb::internal::transport::PROTOCOL + 1, true);
     let error = opening.join().unwrap().unwrap_err().to_string();
     assert!(error.contains("runs psdb 9.9") && error.contains("cannot work with"), "{error}");
 }
@@ -400,7 +400,7 @@ fn an_owner_is_replaced_although_its_connections_stay_open() {
     let opening = std::thread::spawn(move || [open(&path), open(&path)]);
     let _streams = [(); 2].map(|()| {
         let (mut stream, _) = listener.accept().unwrap();
-        greet(&mut stream, psdb::transport::PROTOCOL, true);
+        greet(&mut stream, psdb::internal::transport::PROTOCOL, true);
         stream
     });
     let joined = opening.join().unwrap();

@@ -192,7 +192,6 @@ impl Reusable {
 
 /// Returns whether the name of a directory of backups is meant as a URL of S3. Some libraries for
 /// paths turn its two slashes into one, and some files of variables keep quotes.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn is_s3_url(directory: &Path) -> bool {
     let name = directory.to_string_lossy().to_ascii_lowercase();
     let name = name.trim_start_matches([' ', '\t', '"', '\'']);

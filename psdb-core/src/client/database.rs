@@ -193,19 +193,6 @@ impl<T: FromDocument> Database<T> {
         self.untyped().insert_single(EncodedDocument::from_serialize(document)?).await
     }
 
-    /// Inserts one document given as JSON text, read strictly.
-    ///
-    /// Prefer [`Database::insert_one`], with a `serde_json::Value` or a type of your own.
-    ///
-    /// # Errors
-    ///
-    /// As [`Database::insert_one`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn insert_json(&self, json: &str) -> Result<Inserted> {
-        let document = EncodedDocument::from_json(json.as_bytes(), &Self::limits())?;
-        self.untyped().insert_single(document).await
-    }
-
     /// Inserts many documents; each succeeds or fails by itself, in the order given.
     ///
     /// Prefer [`Database::insert_all`], unless you need each result after a failure.
@@ -285,60 +272,6 @@ impl<T: FromDocument> Database<T> {
         let encode = |document| EncodedDocument::from_serialize(&document)?.split_id();
         let encoded = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
         self.insert_encoded_all_or_none(encoded).await
-    }
-
-    /// As [`Database::insert_all_or_none`], for the documents of [`Database::insert_encoded`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn insert_encoded_all_or_none(
-        &self,
-        bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
-    ) -> Result<Vec<Inserted>> {
-        let documents = bodies.into_iter().map(|(id, body)| NewDocument::of_body(id, &body));
-        self.untyped().store_all_or_none(documents.collect()).await
-    }
-
-    /// Stores documents with the versions and times that they had; each succeeds or fails by
-    /// itself. Each is a body, which is inserted, or a document in its stored form
-    /// ([`EncodedDocument::to_stored`]).
-    ///
-    /// If exactly the same document is stored already, nothing changes. On a cluster with users
-    /// this needs the permission `admin`.
-    ///
-    /// Prefer [`Database::insert_many`], which encodes the documents itself.
-    ///
-    /// # Errors
-    ///
-    /// As [`Database::insert_encoded`], and [`Error::InvalidDocument`] for a document that has an
-    /// `_id` and no valid metadata.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn restore_encoded(
-        &self,
-        documents: Vec<(Option<DocumentId>, EncodedDocument)>,
-    ) -> Result<Vec<Result<Inserted>>> {
-        let documents = documents.into_iter().map(|(id, document)| match document.get("_id") {
-            None => Ok(NewDocument::of_body(id, &document)),
-            Some(_) => NewDocument::of_stored(&document),
-        });
-        self.untyped().store(documents.collect::<Result<_>>()?).await
-    }
-
-    /// Inserts bodies under given or generated ids; each succeeds or fails by itself.
-    ///
-    /// Prefer [`Database::insert_many`], which encodes the documents itself.
-    ///
-    /// Documents of one shard are sent together, and to all shards at the same time.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::DatabaseNotFound`] and [`Error::InvalidName`] for the database. Other failures are
-    /// in the answer, one for each document.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn insert_encoded(
-        &self,
-        bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
-    ) -> Result<Vec<Result<Inserted>>> {
-        let documents = bodies.into_iter().map(|(id, body)| NewDocument::of_body(id, &body));
-        self.untyped().store(documents.collect()).await
     }
 
     /// The document with this id, if there is one.
@@ -555,7 +488,6 @@ impl<T: FromDocument> Database<T> {
     /// As [`Database::update_one`], with the fields as JSON text.
     ///
     /// Prefer [`Database::update_one`] with a `serde_json::Value`, which never runs as a lambda.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn update_one_json(&self, id: &DocumentId, patch: &str) -> WriteOne<T> {
         let patch = EncodedDocument::from_json(patch.as_bytes(), &Self::limits());
         self.change(id, Change::Update(patch.map(Patch::Fields)))
@@ -573,7 +505,6 @@ impl<T: FromDocument> Database<T> {
     /// As [`Database::replace_one`], with the document as JSON text.
     ///
     /// Prefer [`Database::replace_one`] with a `serde_json::Value`, which never runs as a lambda.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn replace_one_json(&self, id: &DocumentId, document: &str) -> WriteOne<T> {
         let document = EncodedDocument::from_json(document.as_bytes(), &Self::limits());
         self.change(id, Change::Replace(document.map(Patch::Fields)))
@@ -586,6 +517,72 @@ impl<T: FromDocument> Database<T> {
 
     fn change(&self, id: &DocumentId, change: Change) -> WriteOne<T> {
         WriteOne::new(self.typed(), id, change)
+    }
+}
+
+#[doc(hidden)]
+impl<T: FromDocument> Database<T> {
+    /// Inserts one document given as JSON text, read strictly.
+    ///
+    /// Prefer [`Database::insert_one`], with a `serde_json::Value` or a type of your own.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::insert_one`].
+    pub async fn insert_json(&self, json: &str) -> Result<Inserted> {
+        let document = EncodedDocument::from_json(json.as_bytes(), &Self::limits())?;
+        self.untyped().insert_single(document).await
+    }
+
+    /// As [`Database::insert_all_or_none`], for the documents of [`Database::insert_encoded`].
+    pub async fn insert_encoded_all_or_none(
+        &self,
+        bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
+    ) -> Result<Vec<Inserted>> {
+        let documents = bodies.into_iter().map(|(id, body)| NewDocument::of_body(id, &body));
+        self.untyped().store_all_or_none(documents.collect()).await
+    }
+
+    /// Stores documents with the versions and times that they had; each succeeds or fails by
+    /// itself. Each is a body, which is inserted, or a document in its stored form
+    /// ([`EncodedDocument::to_stored`]).
+    ///
+    /// If exactly the same document is stored already, nothing changes. On a cluster with users
+    /// this needs the permission `admin`.
+    ///
+    /// Prefer [`Database::insert_many`], which encodes the documents itself.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::insert_encoded`], and [`Error::InvalidDocument`] for a document that has an
+    /// `_id` and no valid metadata.
+    pub async fn restore_encoded(
+        &self,
+        documents: Vec<(Option<DocumentId>, EncodedDocument)>,
+    ) -> Result<Vec<Result<Inserted>>> {
+        let documents = documents.into_iter().map(|(id, document)| match document.get("_id") {
+            None => Ok(NewDocument::of_body(id, &document)),
+            Some(_) => NewDocument::of_stored(&document),
+        });
+        self.untyped().store(documents.collect::<Result<_>>()?).await
+    }
+
+    /// Inserts bodies under given or generated ids; each succeeds or fails by itself.
+    ///
+    /// Prefer [`Database::insert_many`], which encodes the documents itself.
+    ///
+    /// Documents of one shard are sent together, and to all shards at the same time.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`] and [`Error::InvalidName`] for the database. Other failures are
+    /// in the answer, one for each document.
+    pub async fn insert_encoded(
+        &self,
+        bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
+    ) -> Result<Vec<Result<Inserted>>> {
+        let documents = bodies.into_iter().map(|(id, body)| NewDocument::of_body(id, &body));
+        self.untyped().store(documents.collect()).await
     }
 }
 

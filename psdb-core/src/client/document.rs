@@ -61,12 +61,6 @@ impl Document {
         Document { encoded: self.encoded.into_detached(), ..self }
     }
 
-    /// The encoded form.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn encoded(&self) -> &EncodedDocument {
-        &self.encoded
-    }
-
     /// Converts the document into any serde type.
     ///
     /// # Errors
@@ -74,6 +68,14 @@ impl Document {
     /// [`crate::Error::InvalidDocument`] when the document does not fit the type.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
         self.encoded.deserialize()
+    }
+}
+
+#[doc(hidden)]
+impl Document {
+    /// The encoded form.
+    pub fn encoded(&self) -> &EncodedDocument {
+        &self.encoded
     }
 }
 
@@ -166,7 +168,6 @@ impl<T: Serialize> Serialize for Stored<T> {
 pub trait FromDocument: Sized {
     /// Whether the value may keep the encoded document. If not, it is read straight from the page
     /// of an embedded database.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     const KEEPS_BYTES: bool = true;
 
     /// Converts a stored document.

@@ -71,7 +71,7 @@ pub use feed::{
     UndoAction, UndoReport, Watch,
 };
 pub use migration::{Migration, MigrationInfo, MigrationSummary};
-pub use pipeline::{DocumentFile, Pipeline, PipelineCursor};
+pub use pipeline::{Pipeline, PipelineCursor};
 pub use read::count::Count;
 pub use read::cursor::{Cursor, ResultStream, SelectedCursor};
 pub use read::find::{Find, Select};
@@ -88,17 +88,21 @@ pub use write::insert_error::InsertManyError;
 pub use write::many::{DeletedMany, UpdatedMany};
 pub use write::one::{ReturningNew, ReturningOld, WriteOne};
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use {
-    read::find::Search, transaction::Attempt, typed::DocumentType, write::many::ManyFields,
-    write::runs::UniqueValues,
-};
-
 // What the client's methods return, so that programs need no other module.
 pub use crate::protocol::{
-    DatabaseInfo, DatabaseState, IndexDefinition, IndexState, LockInfo, LockLease, MasterInfo,
-    MigrationPhase, Resharding, ShardInfo, ShardStats, SkippedDocuments, WorkerInfo, WorkerStatus,
+    AccessChange, AccessRules, DatabaseInfo, DatabaseState, Hidden, IndexDefinition, IndexState,
+    LockInfo, LockLease, MasterInfo, MigrationPhase, Resharding, Right, ShardInfo, ShardStats,
+    SkippedDocuments, WorkerInfo, WorkerStatus,
 };
+
+pub(crate) mod internal {
+    pub use super::pipeline::DocumentFile;
+    pub use super::read::find::Search;
+    pub use super::transaction::Attempt;
+    pub use super::typed::DocumentType;
+    pub use super::write::many::ManyFields;
+    pub use super::write::runs::UniqueValues;
+}
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches
 /// and session.
@@ -134,20 +138,6 @@ impl Client {
         Client { router: Arc::new(self.router.keeping(owner)), ..self.clone() }
     }
 
-    /// Makes this the client of the node at `address`, which it then asks for the masters, too.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_node(self, address: Address) -> Client {
-        self.router.own_node.get_or_init(|| address);
-        self
-    }
-
-    /// The time of this client's clock, for which `now` stands in a lambda.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn now(&self) -> crate::types::Timestamp {
-        self.router.env().now()
-    }
-
     fn in_scope(&self, scope: Scope) -> Client {
         Client { router: self.router.clone(), scope, ..*self }
     }
@@ -179,29 +169,41 @@ impl Client {
         Client { idempotency_key: None, ..self.clone() }
     }
 
+    /// The database called `name`, which need not exist yet; nothing is sent.
+    pub fn database(&self, name: &str) -> Database {
+        Database::new(self, name)
+    }
+}
+
+#[doc(hidden)]
+impl Client {
+    /// Makes this the client of the node at `address`, which it then asks for the masters, too.
+    #[must_use]
+    pub fn of_node(self, address: Address) -> Client {
+        self.router.own_node.get_or_init(|| address);
+        self
+    }
+
+    /// The time of this client's clock, for which `now` stands in a lambda.
+    pub fn now(&self) -> crate::types::Timestamp {
+        self.router.env().now()
+    }
+
     /// The same client for a server that writes on behalf of a user: the keys that are given to
     /// [`Client::named`] from now on belong to this user.
     ///
     /// Applications do not need this. A node knows the user of each of their requests.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_behalf_of(&self, user: UserKey) -> Client {
         Client { user: Some(user), ..self.clone() }
     }
 
     /// Whether this client is outside of any transaction and snapshot.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn stands_alone(&self) -> bool {
         self.scope.stands_alone()
     }
 
-    /// The database called `name`, which need not exist yet; nothing is sent.
-    pub fn database(&self, name: &str) -> Database {
-        Database::new(self, name)
-    }
-
     /// Waits until the nodes know of the queries, snapshots, transactions and lock claims that have
     /// ended. Without this, a process that exits leaves what they hold there, until it expires.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn queries_stopped(&self) {
         self.router.stopping.closed().await;
     }

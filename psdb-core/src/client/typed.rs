@@ -66,7 +66,6 @@ impl<T: DocumentType> Database<T> {
     ///     let _ = films.insert(&serde_json::json!({"name": "Ada"})).await;
     /// }
     /// ```
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn insert(&self, document: &T::New) -> Result<Inserted> {
         self.insert_one(document).await
     }
@@ -78,7 +77,6 @@ impl<T: DocumentType> Database<T> {
     /// # Errors
     ///
     /// As [`Database::insert_all`], which accepts any type.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn extend(&self, documents: &[T::New]) -> Result<Vec<Inserted>> {
         self.insert_all(documents).await
     }
@@ -86,7 +84,6 @@ impl<T: DocumentType> Database<T> {
     /// As [`Database::replace_one`], with a document of the type of this database.
     ///
     /// Prefer [`Database::replace_one`], unless the compiler has to check the type.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn replace(&self, id: &DocumentId, document: &T) -> WriteOne<T> {
         self.replace_one(id, document)
     }

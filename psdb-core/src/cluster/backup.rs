@@ -94,7 +94,6 @@ impl Cluster {
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn backup_to(&self, directory: impl AsRef<Path>) -> Backup {
         self.client().backup_to(directory)
     }
@@ -102,7 +101,6 @@ impl Cluster {
     /// Restores the newest backup of a directory. See [`crate::Client::restore_from`].
     ///
     /// Prefer that method, which works for every cluster.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
         self.client().restore_from(directory)
     }

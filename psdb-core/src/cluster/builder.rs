@@ -134,20 +134,6 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the timers and limits of all groups.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn raft(mut self, raft: RaftConfig) -> Self {
-        self.raft = raft;
-        self
-    }
-
-    /// Sets the limits for queries on each worker.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn queries(mut self, bounds: QueryBounds) -> Self {
-        self.queries = bounds;
-        self
-    }
-
     /// Sets after how much time on one shard a query is logged as slow; 1 s by default.
     pub fn slow_query(mut self, limit: Duration) -> Self {
         self.slow_query = Some(limit);
@@ -287,6 +273,21 @@ impl ClusterBuilder {
             is_embedded: false,
             first_failure: watch::channel(None).0,
         }
+    }
+}
+
+#[doc(hidden)]
+impl ClusterBuilder {
+    /// Sets the timers and limits of all groups.
+    pub fn raft(mut self, raft: RaftConfig) -> Self {
+        self.raft = raft;
+        self
+    }
+
+    /// Sets the limits for queries on each worker.
+    pub fn queries(mut self, bounds: QueryBounds) -> Self {
+        self.queries = bounds;
+        self
     }
 }
 

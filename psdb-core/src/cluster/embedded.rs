@@ -77,10 +77,10 @@ pub(super) fn start(
     })
 }
 
+#[doc(hidden)]
 impl Cluster {
     /// Returns a client of the embedded database in `path`, which it reaches through `transport`.
     /// The client keeps `owner` alive, as does everything that it makes.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn embedded_client(
         env: Env,
         path: &Path,

@@ -156,7 +156,6 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Error::NodeNotFound`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn clock_ahead_millis(&self, node: &str) -> Result<i64> {
         Ok(find(&*self.0.nodes.lock().await, node)?.env().clock_ahead_millis())
     }

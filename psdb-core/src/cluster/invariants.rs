@@ -252,18 +252,6 @@ impl Cluster {
         })
     }
 
-    /// The status of each running replica of `shard`, by the name of its node.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn shard_status(&self, shard: ShardId) -> BTreeMap<String, GroupStatus> {
-        self.statuses(GroupId::of_shard(shard)).await
-    }
-
-    /// The status of each running master's replica of the metadata, by the master's name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn master_status(&self) -> BTreeMap<String, GroupStatus> {
-        self.statuses(GroupId::METADATA).await
-    }
-
     async fn statuses(&self, group: GroupId) -> BTreeMap<String, GroupStatus> {
         let nodes = self.0.nodes.lock().await;
         let mut statuses = BTreeMap::new();
@@ -307,8 +295,31 @@ impl Cluster {
         })
     }
 
+    /// Returns why a node has stopped by itself, if it has: the masters refuse it
+    /// ([`Error::WrongIdentity`]), its disk has failed, or one of its replicas has failed.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NodeNotFound`].
+    pub async fn failure(&self, node: &str) -> Result<Option<Error>> {
+        let nodes = self.0.nodes.lock().await;
+        Ok(find(&nodes, node)?.failure())
+    }
+}
+
+#[doc(hidden)]
+impl Cluster {
+    /// The status of each running replica of `shard`, by the name of its node.
+    pub async fn shard_status(&self, shard: ShardId) -> BTreeMap<String, GroupStatus> {
+        self.statuses(GroupId::of_shard(shard)).await
+    }
+
+    /// The status of each running master's replica of the metadata, by the master's name.
+    pub async fn master_status(&self) -> BTreeMap<String, GroupStatus> {
+        self.statuses(GroupId::METADATA).await
+    }
+
     /// How many Raft messages were sent so far, and in how many bundles.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn raft_traffic(&self) -> Traffic {
         self.0.network.traffic()
     }
@@ -318,7 +329,6 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Error::NodeNotFound`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn queries(&self, node: &str) -> Result<(usize, usize)> {
         let nodes = self.0.nodes.lock().await;
         let handler = find(&nodes, node)?.handler();
@@ -327,7 +337,6 @@ impl Cluster {
     }
 
     /// The sums of the figures about transactions of all running workers.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn transactions(&self) -> TransactionFigures {
         let nodes = self.0.nodes.lock().await;
         let mut sum = TransactionFigures::default();
@@ -339,17 +348,6 @@ impl Cluster {
             sum.prepared += figures.prepared;
         }
         sum
-    }
-
-    /// Returns why a node has stopped by itself, if it has: the masters refuse it
-    /// ([`Error::WrongIdentity`]), its disk has failed, or one of its replicas has failed.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::NodeNotFound`].
-    pub async fn failure(&self, node: &str) -> Result<Option<Error>> {
-        let nodes = self.0.nodes.lock().await;
-        Ok(find(&nodes, node)?.failure())
     }
 }
 

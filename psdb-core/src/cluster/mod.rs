@@ -47,12 +47,14 @@ pub use backup::{FailedCheck, VerifiedBackup, VerifyBackup};
 pub use builder::ClusterBuilder;
 pub use node::{NodeRole, NodeState};
 pub use prune::PruneBackups;
-pub(crate) use roster::Roster;
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use node::NodeHandler;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use report::{GroupReport, MetadataReport, NodeReport};
+pub(crate) use internal::*;
+
+pub(crate) mod internal {
+    pub use super::node::NodeHandler;
+    pub use super::report::{GroupReport, MetadataReport, NodeReport};
+}
+pub(crate) use roster::Roster;
 
 use node::Node;
 
@@ -117,18 +119,6 @@ impl Cluster {
         embedded::start(Env::memory(), Path::new("/psdb"), None).await
     }
 
-    /// Opens an embedded database in `env`. So a test can count its syncs or simulate a power cut.
-    ///
-    /// Prefer [`Cluster::open`].
-    ///
-    /// # Errors
-    ///
-    /// As [`Cluster::open`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn open_in(env: Env, path: impl AsRef<Path>) -> Result<Cluster> {
-        embedded::start(env, path.as_ref(), None).await
-    }
-
     /// As [`Cluster::open`], but keeps at most about `cache_bytes` bytes of pages in memory. The
     /// default is a quarter of the machine's memory. For real files, `env` is [`Env::real`].
     ///
@@ -172,20 +162,12 @@ impl Cluster {
         Client::new(self.0.env.clone(), transport, masters, ClientOptions::default())
     }
 
-    /// Returns a transport that sends messages in this cluster's network from the address `from`.
-    /// With it, a process can forward requests from outside.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn transport(&self, from: &str) -> Arc<dyn Transport> {
-        self.0.network.transport(Address::from(from))
-    }
-
     /// Whether both are clones of the same cluster.
     pub(crate) fn is_same(&self, other: &Cluster) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// The clock, randomness and disk of the cluster.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn env(&self) -> &Env {
         &self.0.env
     }
@@ -212,20 +194,17 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Error::NodeNotFound`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn disk_stats(&self, node: &str) -> Result<DiskStats> {
         let nodes = self.0.nodes.lock().await;
         Ok(find(&nodes, node)?.disk_stats())
     }
 
     /// How many bytes of pages the nodes keep in memory; see [`ClusterBuilder::cache_bytes`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn cached_bytes(&self) -> usize {
         self.0.settings.cache.bytes()
     }
 
     /// How many bytes of pages the nodes may keep in memory.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn cache_budget_bytes(&self) -> usize {
         self.0.settings.cache.budget_bytes()
     }
@@ -237,17 +216,6 @@ impl Cluster {
     /// [`Error::InvalidRequest`] when the name is taken, and all errors of starting a node.
     pub async fn add_worker(&self, name: &str) -> Result<()> {
         self.add_worker_with(name, WorkerTraits::default()).await
-    }
-
-    /// As [`Cluster::add_worker`], with a zone and a capacity.
-    ///
-    /// # Errors
-    ///
-    /// As [`Cluster::add_worker`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn add_worker_with(&self, name: &str, traits: WorkerTraits) -> Result<()> {
-        let node = Node::new(name, NodeRole::Worker, &self.0.settings, &self.0.env);
-        self.add_node(name, node.with_traits(traits)).await
     }
 
     /// Starts a new master and makes it a member of the masters' group.
@@ -311,6 +279,36 @@ impl Cluster {
             self.0.network.unbind_all();
             result
         })
+    }
+}
+
+#[doc(hidden)]
+impl Cluster {
+    /// Opens an embedded database in `env`. So a test can count its syncs or simulate a power cut.
+    ///
+    /// Prefer [`Cluster::open`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Cluster::open`].
+    pub async fn open_in(env: Env, path: impl AsRef<Path>) -> Result<Cluster> {
+        embedded::start(env, path.as_ref(), None).await
+    }
+
+    /// Returns a transport that sends messages in this cluster's network from the address `from`.
+    /// With it, a process can forward requests from outside.
+    pub fn transport(&self, from: &str) -> Arc<dyn Transport> {
+        self.0.network.transport(Address::from(from))
+    }
+
+    /// As [`Cluster::add_worker`], with a zone and a capacity.
+    ///
+    /// # Errors
+    ///
+    /// As [`Cluster::add_worker`].
+    pub async fn add_worker_with(&self, name: &str, traits: WorkerTraits) -> Result<()> {
+        let node = Node::new(name, NodeRole::Worker, &self.0.settings, &self.0.env);
+        self.add_node(name, node.with_traits(traits)).await
     }
 }
 

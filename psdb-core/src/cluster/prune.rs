@@ -89,9 +89,11 @@ impl PruneBackups {
         self.disk = disk;
         self
     }
+}
 
+#[doc(hidden)]
+impl PruneBackups {
     /// Uses another clock and another disk, such as simulated ones in a test.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn within(mut self, env: Env, disk: Arc<dyn Disk>) -> PruneBackups {
         (self.env, self.disk) = (Some(env), disk);
         self

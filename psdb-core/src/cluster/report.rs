@@ -83,9 +83,9 @@ impl NodeHandler {
     }
 }
 
+#[doc(hidden)]
 impl Cluster {
     /// Returns the current state of every running node, by name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn reports(&self) -> BTreeMap<String, NodeReport> {
         let nodes = self.0.nodes.lock().await;
         let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
@@ -93,7 +93,6 @@ impl Cluster {
     }
 
     /// Returns the figures about damage in the page files of every running node, by name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn repairs(&self) -> BTreeMap<String, RepairFigures> {
         let nodes = self.0.nodes.lock().await;
         let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
@@ -101,7 +100,6 @@ impl Cluster {
     }
 
     /// Returns what `ask` reads of every running master, by name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn ask_masters<T>(&self, ask: fn(&Master) -> T) -> BTreeMap<String, T> {
         let nodes = self.0.nodes.lock().await;
         let answers = nodes
@@ -111,7 +109,6 @@ impl Cluster {
     }
 
     /// Returns what `ask` reads of every running worker, by name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn ask_workers<T>(&self, ask: fn(&Worker) -> T) -> BTreeMap<String, T> {
         let nodes = self.0.nodes.lock().await;
         let answers = nodes

@@ -256,39 +256,9 @@ impl Master {
         &self.shared.options.name
     }
 
-    /// This master's replica of the metadata; `None` until the other masters have admitted it.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn group(&self) -> Option<&Group<Metadata>> {
-        self.shared.core.get().map(|core| &core.group)
-    }
-
     /// The damage in the page files of this node, and its repair.
     pub(crate) fn repairs(&self) -> &Repairs {
         self.shared.home.repairs()
-    }
-
-    /// Whether this master keeps the rollback of an upgrade possible ([`LogHome::hold_upgrade`]).
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn holds_upgrade(&self) -> bool {
-        let permitted = self.shared.home.permitted();
-        let is_open = |group: &Group<Metadata>| group.level() < permitted.newest();
-        permitted.is_held() && self.group().is_some_and(is_open)
-    }
-
-    /// Notes that each node keeps a copy of the rules for users, as servers do. A change of users
-    /// then also waits for the nodes that have not found a new leader yet.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn expect_followers(&self) {
-        self.shared.has_followers.store(true, Ordering::Relaxed);
-    }
-
-    /// Notes whether the node `name`, which has just connected, was refused as too old.
-    /// [`Client::status`](crate::Client::status) reports such a member.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn note_release(&self, name: &str, is_older: bool) {
-        if let Some(core) = self.shared.core.get() {
-            core.health.note_release(NodeId::from_name(name), is_older);
-        }
     }
 
     /// Why this master cannot continue; `None` as long as it can.
@@ -334,6 +304,35 @@ impl Master {
             // The mover owns its tasks and they own it, so dropping it would not end them.
             core.mover.step_down();
             core.group.shutdown().await;
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Master {
+    /// This master's replica of the metadata; `None` until the other masters have admitted it.
+    pub fn group(&self) -> Option<&Group<Metadata>> {
+        self.shared.core.get().map(|core| &core.group)
+    }
+
+    /// Whether this master keeps the rollback of an upgrade possible ([`LogHome::hold_upgrade`]).
+    pub fn holds_upgrade(&self) -> bool {
+        let permitted = self.shared.home.permitted();
+        let is_open = |group: &Group<Metadata>| group.level() < permitted.newest();
+        permitted.is_held() && self.group().is_some_and(is_open)
+    }
+
+    /// Notes that each node keeps a copy of the rules for users, as servers do. A change of users
+    /// then also waits for the nodes that have not found a new leader yet.
+    pub fn expect_followers(&self) {
+        self.shared.has_followers.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes whether the node `name`, which has just connected, was refused as too old.
+    /// [`Client::status`](crate::Client::status) reports such a member.
+    pub fn note_release(&self, name: &str, is_older: bool) {
+        if let Some(core) = self.shared.core.get() {
+            core.health.note_release(NodeId::from_name(name), is_older);
         }
     }
 }

@@ -20,7 +20,6 @@ use crate::storage::{Directory, Identity, check_not_discarded, read_note, write_
 use crate::types::{Address, Error, Generation, GroupId, NodeId, Result, Timestamp};
 
 /// The directory of a master that does not run. It is locked until this is dropped.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct StoppedMaster {
     env: Env,
     path: PathBuf,
@@ -31,7 +30,6 @@ pub struct StoppedMaster {
 }
 
 /// A new password that waits in the directory of a master.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PasswordReset {
     /// The user's name.

@@ -72,7 +72,7 @@ impl Right {
     /// # Examples
     ///
     /// ```
-    /// use psdb_core::protocol::Right;
+    /// use psdb_core::internal::protocol::Right;
     ///
     /// assert_eq!(Right::parse("write:films")?.to_string(), "write:films");
     /// assert!(Right::parse("owner").is_err());

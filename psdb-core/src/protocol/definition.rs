@@ -148,9 +148,9 @@ impl<'a> Definition<'a> {
     }
 }
 
+#[doc(hidden)]
 impl IndexDefinition {
     /// Returns what it defines.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn meaning(&self) -> Definition<'_> {
         self.into()
     }

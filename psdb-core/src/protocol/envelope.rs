@@ -122,7 +122,6 @@ pub fn is_feed_poll(body: &[u8]) -> bool {
 
 /// A number that all messages to a shard with the same variant of request have. Like
 /// [`is_feed_poll`], it is only a hint.
-#[doc(hidden)]
 pub fn kind_of_request(body: &[u8]) -> Option<u8> {
     let payload = frame::unchecked_payload(body);
     if frame::version_of(body) != Some(ENVELOPE_VERSION) {

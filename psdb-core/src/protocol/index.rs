@@ -35,7 +35,7 @@ impl IndexDefinition {
     /// # Examples
     ///
     /// ```
-    /// use psdb_core::protocol::IndexDefinition;
+    /// use psdb_core::internal::protocol::IndexDefinition;
     ///
     /// let index = IndexDefinition::new(None, ["addr.city", "age"])?;
     /// assert_eq!(index.name.as_str(), "addr.city,age");

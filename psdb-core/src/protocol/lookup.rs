@@ -64,7 +64,6 @@ pub struct TermReport {
 
 /// The answer to [`super::ShardRequest::ReplicaLookups`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct ReplicaLookedUp {
     /// A report of each requested shard that has a replica on this worker.
     pub logs: Vec<LogReport>,
@@ -75,7 +74,6 @@ pub struct ReplicaLookedUp {
 
 /// The end of the log of one replica, after the request arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct LogReport {
     /// Its shard.
     pub shard: ShardId,

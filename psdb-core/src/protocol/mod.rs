@@ -43,7 +43,6 @@ pub use access::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, Need, Right, Role, ShardNeed,
     TokenHash, TokenRecord, UserRecord, need_of_lock,
 };
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use activity::{SlowQuery, WorkerActivity};
 pub use backup::{DatabaseTotals, DocumentBlock};
 pub use change::{DocumentChange, Edit, Fields, Returned, Target};
@@ -54,7 +53,6 @@ pub use commit::{
 };
 pub use compaction::CompactedWorker;
 pub(crate) use constraint::VIOLATOR_EXAMPLES;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use constraint::{ConstraintRequest, ConstraintResponse};
 pub use definition::{Definition, DefinitionName, Pending};
 pub(crate) use envelope::ReadFrom;
@@ -68,7 +66,6 @@ pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};
 pub use lock::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use lookup::{LogReport, LookedUp, Lookup, Lookups, ReplicaLookedUp, TermReport};
 pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
@@ -76,13 +73,11 @@ pub use master::{
 };
 pub(crate) use migration::migration_overtaken;
 pub use migration::{MigrationBatch, MigrationMark, MigrationPhase};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use node_check::NodeCheck;
 pub(crate) use node_check::{FilesCheck, ReplicaCheck};
 pub use operation::{Effect, LimitClass, Operation};
 pub use owner::{Ownable, RequestOwner, UserKey};
 pub use problem::ProblemKind;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use problem::{Finding, Symptom};
 pub use release::NodeRelease;
 pub use resharding::{
@@ -98,7 +93,6 @@ pub use shard::{
 pub use shard_recovery::{Grant, KnownDatabase, RecoveryDecision, ShardRecovery, SurvivingReplica};
 pub(crate) use shard_recovery::{KnownDefinitions, SurvivingContent};
 pub use survey::{Recovery, ShardSurvey, WorkerSurvey};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use token_floor::TokenMark;
 pub(crate) use token_floor::clock_floor;
 pub(crate) use transaction::MAX_HOLD;

@@ -233,14 +233,12 @@ pub enum ShardRequest {
         handle: u64,
     },
     /// As [`ShardRequest::Lookups`], for replicas that need not lead.
-    #[doc(hidden)]
     ReplicaLookups(Lookups),
     /// A part of a resharding, from the masters.
     Transit(Box<super::TransitRequest>),
     /// Changes the copy of a migration.
     Migrate(Box<super::MigrationBatch>),
     /// Returns the counts from which a client computes the weights of text scores.
-    #[doc(hidden)]
     CountWords {
         /// The database.
         database: DatabaseId,
@@ -679,12 +677,10 @@ pub enum ShardResponse {
     /// The answer to [`ShardRequest::KeepCursor`].
     CursorKept,
     /// The answer to [`ShardRequest::ReplicaLookups`].
-    #[doc(hidden)]
     ReplicaLookedUp(ReplicaLookedUp),
     /// The answer to [`ShardRequest::Transit`].
     Transit(Box<super::TransitResponse>),
     /// The answer to [`ShardRequest::CountWords`], in its order.
-    #[doc(hidden)]
     WordCounts(Vec<TextCounts>),
 }
 

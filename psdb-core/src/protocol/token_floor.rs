@@ -40,7 +40,7 @@ impl TokenMark {
     ///
     /// ```
     /// use psdb_core::Timestamp;
-    /// use psdb_core::protocol::TokenMark;
+    /// use psdb_core::internal::protocol::TokenMark;
     ///
     /// let mark = TokenMark { token: 7, time: Timestamp(1_000) };
     /// assert_eq!(mark.floor(Timestamp(2_000)), 2_000_000);

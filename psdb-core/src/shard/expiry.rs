@@ -121,7 +121,6 @@ impl Database {
 
 impl DatabaseView {
     /// Whether the time of a document of this database has passed.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn is_due(&self, document: &EncodedDocument, now: Timestamp) -> bool {
         self.database().due(now).is_some_and(|due| due.has(document))
     }

@@ -33,7 +33,8 @@ impl<M: Clone + Ord> HashRing<M> {
     ///
     /// ```
     /// use std::collections::BTreeMap;
-    /// use psdb_core::sharding::{HashRing, RingSpec, bounded_capacity};
+    /// use psdb_core::sharding::{HashRing, RingSpec};
+    /// use psdb_core::internal::sharding::bounded_capacity;
     ///
     /// let mut ring = HashRing::new(RingSpec::default());
     /// ring.add_all([(0, "a"), (1, "b"), (2, "c")]);

@@ -25,14 +25,15 @@ mod tests;
 pub use hash::HashVersion;
 pub(crate) use ring::shard_name;
 pub use ring::{HashRing, RingSpec, Successors};
-pub(crate) use shard_map::EMBEDDED_SHARDS;
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use bounded::bounded_capacity;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use ring::document_ring;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use shard_map::{Move, Placement, ShardMap};
+pub(crate) use internal::*;
+
+pub(crate) mod internal {
+    pub use super::bounded::bounded_capacity;
+    pub use super::ring::document_ring;
+    pub use super::shard_map::{Move, Placement, ShardMap};
+}
+pub(crate) use shard_map::EMBEDDED_SHARDS;
 
 /// How many shards a new database gets by default, in a cluster with `shards`.
 pub(crate) fn default_shards(shards: u32) -> u32 {

@@ -16,11 +16,9 @@
 //! **See also:** `world` for what a test gets, and `cluster::invariants` for what must hold inside
 //! a cluster.
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod bank_workload;
 pub mod feed;
 pub mod linearizability;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod register_workload;
 pub mod serializability;
 pub mod simulation;

@@ -12,7 +12,6 @@ use crate::types::{DatabaseId, DocumentId, ShardId};
 
 /// A write without an idempotency key.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct SmallWrite<'a> {
     pub(crate) shard: ShardId,
     pub(crate) work: SmallWork<'a>,
@@ -30,7 +29,6 @@ pub(crate) enum SmallWork<'a> {
 }
 
 /// A read by ids in a transaction.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct SmallRead<'a> {
     pub(crate) shard: ShardId,
     pub(crate) database: DatabaseId,

@@ -55,7 +55,6 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub type Found = Option<Bytes>;
 
 /// The result of [`Handler::write_at_once`].
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type WrittenAtOnce<'a> = BoxFuture<'a, Option<Result<ShardResponse, Error>>>;
 
 /// Which part of a node a message is for.
@@ -84,7 +83,6 @@ pub struct Message {
 
 /// A request to a shard in this process, which needs no encoding.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Unencoded<'a> {
     pub(crate) shard: ShardId,
     pub(crate) request: &'a ShardEnvelope,
@@ -135,7 +133,6 @@ pub trait Transport: Debug + Send + Sync + 'static {
     }
 
     /// Returns the masters that this transport has heard of by itself. The default knows none.
-    #[doc(hidden)]
     fn known_masters(&self) -> Vec<Address> {
         Vec::new()
     }
@@ -157,7 +154,6 @@ pub trait Transport: Debug + Send + Sync + 'static {
     }
 
     /// Calls [`Handler::query_at_once`], if the cluster is one node in this process.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn query_at_once(
         &self,
         _shard: ShardId,
@@ -169,14 +165,12 @@ pub trait Transport: Debug + Send + Sync + 'static {
 
     /// Returns the node for [`Handler::read_at_once`] and [`Handler::write_at_once`], if the
     /// cluster is one node in this process.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn only_node(&self) -> Option<Arc<dyn Handler>> {
         None
     }
 
     /// As [`Transport::call`] through [`Handler::handle_unencoded`], if the cluster is one node in
     /// this process. The request is never delivered twice.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn call_unencoded<'a>(
         &'a self,
         _to: &'a Address,
@@ -186,7 +180,6 @@ pub trait Transport: Debug + Send + Sync + 'static {
     }
 
     /// Calls [`Handler::finishes`], if the cluster is one node in this process.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn finishes(&self) -> Option<u64> {
         None
     }
@@ -204,7 +197,6 @@ pub trait Handler: Send + Sync + 'static {
     fn handle(&self, message: Message) -> BoxFuture<'_, Bytes>;
 
     /// As [`Handler::handle`], without encodings. After `None` the caller sends a message.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn handle_unencoded<'a>(
         &'a self,
         _call: Unencoded<'a>,
@@ -225,28 +217,24 @@ pub trait Handler: Send + Sync + 'static {
 
     /// As [`Handler::get_at_once`], in a transaction whose earlier reads are unchanged. Returns the
     /// index of the state, and the first of the documents.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn read_at_once(&self, _read: SmallRead<'_>) -> Option<(LogIndex, Vec<Found>)> {
         None
     }
 
     /// Applies a write on this thread, if it is alone and waits only for the disk. If this method
     /// or its future returns `None`, the write is not applied, and the caller sends a message.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn write_at_once<'a>(&'a self, _write: SmallWrite<'a>) -> Option<WrittenAtOnce<'a>> {
         None
     }
 
     /// How often this node has begun to apply its part of a transaction over several shards. A read
     /// during which the number stays the same has seen no half of a transaction.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn finishes(&self) -> u64 {
         0
     }
 
     /// As [`Handler::get_at_once`], for a query that needs little time. The message also gets its
     /// error, if it has one.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     fn query_at_once(
         &self,
         _shard: ShardId,

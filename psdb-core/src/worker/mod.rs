@@ -60,7 +60,6 @@ use crate::types::{
 };
 pub use read::feed::FeedFigures;
 pub use read::query_bounds::QueryBounds;
-#[doc(hidden)]
 pub use upkeep::constraint_audit::{ConstraintAudit, UnsoundConstraint};
 pub use upkeep::expiry::ExpiryFigures;
 pub use upkeep::stopped::{StoppedReplica, StoppedWorker};
@@ -285,71 +284,14 @@ impl Worker {
         &self.core.options.name
     }
 
-    /// The replica of `shard` on this worker, if it holds one.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn replica(&self, shard: ShardId) -> Option<Group<Shard>> {
-        self.core.replicas.get(shard)
-    }
-
     /// The shards this worker holds replicas of.
     pub fn shards(&self) -> Vec<ShardId> {
         self.core.replicas.all().into_keys().collect()
     }
 
-    /// The replicas that could not be started, with the reasons. The worker serves the others.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn unusable(&self) -> BTreeMap<ShardId, Error> {
-        self.core.replicas.unusable()
-    }
-
     /// The damage in the page files of this node, and its repair.
     pub(crate) fn repairs(&self) -> &Repairs {
         self.core.replicas.repairs()
-    }
-
-    /// How many queries run here, and how many cursors wait for the next request of their clients.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn queries(&self) -> (usize, usize) {
-        self.core.cursors.counts()
-    }
-
-    /// How long ago the masters accepted a heartbeat of this worker; `None` if they never did.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn heard_ago(&self) -> Option<Duration> {
-        let heard = *self.core.heard.lock();
-        heard.map(|heard| self.core.env.instant().elapsed_since(heard))
-    }
-
-    /// Delays every query that begins from now on by `by`, as on a slow machine or with more
-    /// documents; for tests.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn hold_up_queries(&self, by: Duration) {
-        self.core.cursors.hold_up(by);
-    }
-
-    /// Logs a warning with the plan of each query that takes longer than `limit` on one shard; 1 s.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn log_queries_over(&self, limit: Duration) {
-        self.core.slow_queries.set_limit(limit);
-    }
-
-    /// The reason why the masters refuse this worker permanently, if they do.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn refusal(&self) -> Option<Error> {
-        self.core.refusal.borrow().clone()
-    }
-
-    /// Waits until the masters refuse this worker permanently, and returns the reason: its
-    /// directory was deleted, was restored, or belongs to another cluster. The message says what to
-    /// do.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn refused(&self) -> Error {
-        let mut refusal = self.core.refusal.subscribe();
-        match refusal.wait_for(Option::is_some).await.map(|error| error.clone()) {
-            Ok(Some(error)) => error,
-            // The sender lives in `core`, which this worker holds.
-            Ok(None) | Err(_) => std::future::pending().await,
-        }
     }
 
     /// The reason why this worker cannot continue, if there is one: a failure or a refusal.
@@ -376,16 +318,6 @@ impl Worker {
         }
     }
 
-    /// Ends the worker's own tasks: heartbeats, starting and removing replicas, and building
-    /// indexes. The worker still answers requests. Call this before you drain requests.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn stop_duties(&self) {
-        let tasks = std::mem::take(&mut *self.tasks.lock());
-        if !self.core.stop.end(tasks, DUTIES_TIMEOUT).await {
-            tracing::warn!(worker = %self.name(), "a task of this worker did not end in time");
-        }
-    }
-
     /// Hands over the leads of this worker, which is about to stop, and takes no new ones.
     pub(crate) async fn retire(&self) {
         let replicas = self.core.replicas.all();
@@ -398,6 +330,67 @@ impl Worker {
         self.core.cursors.close_all();
         self.core.transactions.pinned.sweep(None);
         self.core.replicas.shutdown().await;
+    }
+}
+
+#[doc(hidden)]
+impl Worker {
+    /// The replica of `shard` on this worker, if it holds one.
+    pub fn replica(&self, shard: ShardId) -> Option<Group<Shard>> {
+        self.core.replicas.get(shard)
+    }
+
+    /// The replicas that could not be started, with the reasons. The worker serves the others.
+    pub fn unusable(&self) -> BTreeMap<ShardId, Error> {
+        self.core.replicas.unusable()
+    }
+
+    /// How many queries run here, and how many cursors wait for the next request of their clients.
+    pub fn queries(&self) -> (usize, usize) {
+        self.core.cursors.counts()
+    }
+
+    /// How long ago the masters accepted a heartbeat of this worker; `None` if they never did.
+    pub fn heard_ago(&self) -> Option<Duration> {
+        let heard = *self.core.heard.lock();
+        heard.map(|heard| self.core.env.instant().elapsed_since(heard))
+    }
+
+    /// Delays every query that begins from now on by `by`, as on a slow machine or with more
+    /// documents; for tests.
+    pub fn hold_up_queries(&self, by: Duration) {
+        self.core.cursors.hold_up(by);
+    }
+
+    /// Logs a warning with the plan of each query that takes longer than `limit` on one shard; 1 s.
+    pub fn log_queries_over(&self, limit: Duration) {
+        self.core.slow_queries.set_limit(limit);
+    }
+
+    /// The reason why the masters refuse this worker permanently, if they do.
+    pub fn refusal(&self) -> Option<Error> {
+        self.core.refusal.borrow().clone()
+    }
+
+    /// Waits until the masters refuse this worker permanently, and returns the reason: its
+    /// directory was deleted, was restored, or belongs to another cluster. The message says what to
+    /// do.
+    pub async fn refused(&self) -> Error {
+        let mut refusal = self.core.refusal.subscribe();
+        match refusal.wait_for(Option::is_some).await.map(|error| error.clone()) {
+            Ok(Some(error)) => error,
+            // The sender lives in `core`, which this worker holds.
+            Ok(None) | Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Ends the worker's own tasks: heartbeats, starting and removing replicas, and building
+    /// indexes. The worker still answers requests. Call this before you drain requests.
+    pub async fn stop_duties(&self) {
+        let tasks = std::mem::take(&mut *self.tasks.lock());
+        if !self.core.stop.end(tasks, DUTIES_TIMEOUT).await {
+            tracing::warn!(worker = %self.name(), "a task of this worker did not end in time");
+        }
     }
 }
 

@@ -171,7 +171,6 @@ impl World {
     }
 
     /// The environment of this world. [`Cluster::open_in`] opens an embedded database in it.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn env(&self) -> &Env {
         &self.0.env
     }
@@ -221,21 +220,6 @@ impl World {
         self.0.fired.lock().clone()
     }
 
-    /// Records that a fault may affect `node` until this time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn note_affected(&self, node: String, until: Instant) {
-        let mut affected = self.0.affected.lock();
-        let last = affected.entry(node).or_insert(until);
-        *last = until.max(*last);
-    }
-
-    /// The nodes that a fault may have affected at `since` or later.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn affected_since(&self, since: Instant) -> Vec<String> {
-        let affected = self.0.affected.lock();
-        affected.iter().filter(|(_, last)| **last >= since).map(|(node, _)| node.clone()).collect()
-    }
-
     /// Ends all faults, starts every node that does not run, and requires that all clusters of this
     /// world work again within a time: every replica is up to date, and the masters and all shards
     /// answer a client.
@@ -273,6 +257,22 @@ impl World {
             }
         }
         Ok(())
+    }
+}
+
+#[doc(hidden)]
+impl World {
+    /// Records that a fault may affect `node` until this time.
+    pub fn note_affected(&self, node: String, until: Instant) {
+        let mut affected = self.0.affected.lock();
+        let last = affected.entry(node).or_insert(until);
+        *last = until.max(*last);
+    }
+
+    /// The nodes that a fault may have affected at `since` or later.
+    pub fn affected_since(&self, since: Instant) -> Vec<String> {
+        let affected = self.0.affected.lock();
+        affected.iter().filter(|(_, last)| **last >= since).map(|(node, _)| node.clone()).collect()
     }
 }
 

@@ -19,8 +19,9 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use psdb_core::client::{Backup, FeedPlace, IndexDefinition, Restore, Retention, UsersLeftOut};
-use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
-use psdb_core::protocol::{AccessChange, AccessRules, Hidden, Right};
+use psdb_core::env::{Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::protocol::{AccessChange, AccessRules, Hidden, Right};
 use psdb_core::{Cluster, Document, Error};
 use serde_json::json;
 use tokio::sync::watch;

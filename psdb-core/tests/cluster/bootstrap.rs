@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use psdb_core::client::{ClientOptions, Problem};
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::master::MasterOptions;
-use psdb_core::raft::{Group, LogHome, Role};
-use psdb_core::storage::{Directory, WalOptions};
-use psdb_core::transport::in_process::Network;
+use psdb_core::internal::master::MasterOptions;
+use psdb_core::internal::raft::{Group, LogHome, Role};
+use psdb_core::internal::storage::{Directory, WalOptions};
+use psdb_core::internal::transport::in_process::Network;
 use psdb_core::{Address, Client, Error, Master};
 
 use crate::TIMEOUT;
@@ -29,7 +29,7 @@ const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
 impl Masters {
     fn new(seed: u64) -> Masters {
-        psdb_core::env::random::seed_thread(seed);
+        psdb_core::internal::env::random::seed_thread(seed);
         let env = Env::simulated(seed, SimDisk::volatile());
         let network = Network::new(env.clone());
         let disks = NAMES.map(|name| (name, SimDisk::new())).into();

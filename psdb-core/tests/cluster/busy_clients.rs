@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::codec::frame;
-use psdb_core::env::{Disk as _, OpenMode};
-use psdb_core::protocol::ShardRequest;
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::env::{Disk as _, OpenMode};
+use psdb_core::internal::protocol::ShardRequest;
+use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Database, DocumentId, Error, Outcome};
 use serde_json::json;
 

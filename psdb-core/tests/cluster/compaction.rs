@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk};
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
 use psdb_core::{Cluster, Database, Error, ShardId};
 use serde_json::json;
 

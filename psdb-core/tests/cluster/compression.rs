@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{Database, Error, ShardId};
 use serde_json::json;
 

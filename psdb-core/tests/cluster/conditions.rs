@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 use psdb_core::{Cluster, Database, Document, DocumentId, Error, Outcome, ShardId, Stored};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

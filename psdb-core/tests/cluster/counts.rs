@@ -4,8 +4,9 @@
 //! depend on the machine or its load. They include the simulated network, disk and trace. When a
 //! change saves steps, lower the ceiling.
 
-use psdb_core::codec::frame;
-use psdb_core::env::{Env, SimDisk, random, wake_order};
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::env::{random, wake_order};
 use psdb_core::{Client, Cluster, DocumentId, Result, lambda};
 use serde_json::{Value, json};
 use tokio::runtime::Builder;

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
-use psdb_core::raft::{RaftConfig, Role};
-use psdb_core::storage::{PageCache, Store};
+use psdb_core::env::{Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::raft::{RaftConfig, Role};
+use psdb_core::internal::storage::{PageCache, Store};
 use psdb_core::{Cluster, Database, Document, Error, ShardId};
 use serde_json::json;
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use psdb_core::cluster::ClusterBuilder;
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk};
-use psdb_core::raft::{Offline, RaftConfig, Role};
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::raft::{Offline, RaftConfig, Role};
 use psdb_core::{Cluster, Database, ShardId};
 use serde_json::json;
 

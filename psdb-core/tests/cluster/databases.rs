@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::protocol::WorkerStatus;
+use psdb_core::internal::protocol::WorkerStatus;
 use serde_json::json;
 
 use crate::support::writers::{DELAY, Writers};
@@ -108,7 +108,7 @@ async fn a_change_that_a_master_began_is_finished_by_the_next() {
 
     eventually(&cluster, "the end of all deletions", || async {
         let listed = client.list_databases().await.expect("lists");
-        let ready = psdb_core::protocol::DatabaseState::Ready;
+        let ready = psdb_core::internal::protocol::DatabaseState::Ready;
         listed.iter().all(|summary| summary.info.state == ready)
     })
     .await;

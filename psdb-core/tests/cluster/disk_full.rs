@@ -7,8 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::env::{Disk, Env, File, OpenMode, SimDisk, random};
-use psdb_core::raft::RaftConfig;
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::env::{Disk, File, OpenMode, random};
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{Cluster, Code, Error, Outcome};
 use serde_json::json;
 

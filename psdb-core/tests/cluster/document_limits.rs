@@ -3,7 +3,7 @@
 
 use std::fmt::Debug;
 
-use psdb_core::codec::{EncodedDocument, Metadata};
+use psdb_core::internal::codec::{EncodedDocument, Metadata};
 use psdb_core::{Cluster, Database, DocumentId, Error, Limits, Timestamp};
 use serde_json::json;
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb_core::GroupId;
-use psdb_core::codec::frame;
 use psdb_core::env::Env;
-use psdb_core::protocol::Reply;
-use psdb_core::transport::in_process::Network;
-use psdb_core::transport::{BoxFuture, Handler, Message, Service};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::Reply;
+use psdb_core::internal::transport::in_process::Network;
+use psdb_core::internal::transport::{BoxFuture, Handler, Message, Service};
+use psdb_core::internal::types::GroupId;
 use tokio::sync::Mutex;
 
 /// Gives its replies from the last to the first.

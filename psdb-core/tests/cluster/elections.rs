@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb_core::codec::frame;
-use psdb_core::raft::Role;
-use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
-use psdb_core::{Address, Client, ClientOptions, Cluster, Database, Error, ShardId, Term};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::raft::Role;
+use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
+use psdb_core::internal::types::Term;
+use psdb_core::{Address, Client, ClientOptions, Cluster, Database, Error, ShardId};
 
 use crate::support::writers::{DELAY, Writers};
 use crate::{TIMEOUT, leading_master, three_and_three};

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk};
-use psdb_core::protocol::ProblemKind;
-use psdb_core::raft::Offline;
-use psdb_core::storage::{DataKeys, Store, read_note, write_note};
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::protocol::ProblemKind;
+use psdb_core::internal::raft::Offline;
+use psdb_core::internal::storage::{DataKeys, Store, read_note, write_note};
 use psdb_core::{Cluster, Error, Result};
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use psdb_core::client::{Expiry, TimeUnit};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 use psdb_core::{Cluster, Database, Document, DocumentId, Error, ShardId, Timestamp, lambda};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::Fault;
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 use psdb_core::{Error, ShardId};
 use serde_json::json;
 

@@ -13,7 +13,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use psdb_core::client::{Expiry, InsertManyError, Retention};
 use psdb_core::cluster::invariants::check_trees;
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode, random};
 use psdb_core::{Cluster, Database, DocumentId, Error, Outcome, Timestamp};
 use serde_json::{Value, json};
 

@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use psdb_core::client::{Database, Expiry, IndexState};
-use psdb_core::env::{Disk, OpenMode, SimDisk};
-use psdb_core::protocol::ProblemKind;
-use psdb_core::raft::{RaftConfig, Role};
+use psdb_core::env::SimDisk;
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::protocol::ProblemKind;
+use psdb_core::internal::raft::{RaftConfig, Role};
 use psdb_core::{Cluster, Code, Error, Outcome, ShardId};
 use serde_json::{Value, json};
 

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb_core::client::Group;
-use psdb_core::query::{Aggregate, Program};
+use psdb_core::internal::query::Program;
+use psdb_core::query::Aggregate;
 use psdb_core::{Cluster, Code, Database, Document, Error, Value};
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use psdb_core::Cluster;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::protocol::WorkerStatus;
+use psdb_core::internal::protocol::WorkerStatus;
 
 use crate::{eventually, heal_and_check, leading_master, three_and_three};
 

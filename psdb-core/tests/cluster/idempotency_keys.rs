@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use psdb_core::client::{NamedRequest, Retention};
-use psdb_core::codec::frame;
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::protocol::{ShardRequest, TransactionRequest, UserKey};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{ShardRequest, TransactionRequest, UserKey};
+use psdb_core::internal::storage::{PageCache, Store};
+use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
 use psdb_core::query::lambda;
-use psdb_core::storage::{PageCache, Store};
-use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
 use psdb_core::{
     Address, Client, ClientOptions, Cluster, Database, Document, DocumentId, Error, Outcome,
     Result, Timestamp,

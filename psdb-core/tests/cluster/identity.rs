@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 use psdb_core::{Cluster, Database, Error};
 
 use crate::support::writers::{DELAY, Writers};
@@ -231,7 +231,7 @@ async fn a_master_that_lost_only_its_log_is_refused() {
     let disk = cluster.fail_disk(&victim).await.expect("simulated");
 
     cluster.crash(&victim).await.expect("crashes");
-    psdb_core::env::Disk::remove(
+    psdb_core::internal::env::Disk::remove(
         &disk,
         &std::path::PathBuf::from(format!("/psdb/{victim}/wal/00000001.log")),
     )

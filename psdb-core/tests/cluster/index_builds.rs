@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use psdb_core::cluster::ClusterBuilder;
 use psdb_core::cluster::invariants::check_trees;
-use psdb_core::protocol::{IndexDefinition, IndexState, IndexStatus, ShardRequest, ShardResponse};
-use psdb_core::raft::Role;
-use psdb_core::transport::Service;
-use psdb_core::transport::leader_caller::LeaderCaller;
-use psdb_core::{Address, Cluster, Database, DatabaseId, GroupId, Result, ShardId};
+use psdb_core::internal::protocol::{
+    IndexDefinition, IndexState, IndexStatus, ShardRequest, ShardResponse,
+};
+use psdb_core::internal::raft::Role;
+use psdb_core::internal::transport::Service;
+use psdb_core::internal::transport::leader_caller::LeaderCaller;
+use psdb_core::internal::types::{DatabaseId, GroupId};
+use psdb_core::{Address, Cluster, Database, Result, ShardId};
 use serde_json::json;
 
 use crate::support::writers::Writers;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::check_trees;
-use psdb_core::protocol::IndexState;
+use psdb_core::internal::protocol::IndexState;
 use psdb_core::{Client, Database, Error};
 use serde_json::json;
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use psdb_core::env::{Env, SimDisk, Task};
-use psdb_core::raft::GroupStatus;
+use psdb_core::internal::raft::GroupStatus;
 use psdb_core::{Client, Cluster, Error, ShardId};
 
 use crate::TIMEOUT;

@@ -4,7 +4,7 @@
 mod operations;
 
 use psdb_core::client::NamedRequest;
-use psdb_core::protocol::{AccessChange, Hidden, Right};
+use psdb_core::internal::protocol::{AccessChange, Hidden, Right};
 use psdb_core::{Client, Cluster, Error, Result};
 
 use operations::{Call, DOCUMENTS, LONG_CHANGES, REQUESTS, Scope, TRANSACTIONS, open, state};

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use psdb_core::client::NamedRequest;
-use psdb_core::codec::frame;
-use psdb_core::protocol::ShardRequest;
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::ShardRequest;
+use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster};
 use serde_json::json;
 

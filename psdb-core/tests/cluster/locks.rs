@@ -9,8 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use psdb_core::client::NamedRequest;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::raft::RaftConfig;
-use psdb_core::{Client, Cluster, Code, Error, LockGuard, LogIndex, Outcome};
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::types::LogIndex;
+use psdb_core::{Client, Cluster, Code, Error, LockGuard, Outcome};
 
 use crate::support::writers::DELAY;
 use crate::{TIMEOUT, eventually, leading_master};

@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use psdb_core::codec::frame;
-use psdb_core::protocol::{Lookup, Lookups, Reply, ShardRequest, ShardResponse};
-use psdb_core::raft::Role;
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{Lookup, Lookups, Reply, ShardRequest, ShardResponse};
+use psdb_core::internal::raft::Role;
+use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::types::{DatabaseId, GroupId};
 use psdb_core::{
-    Address, Client, ClientOptions, Cluster, Database, DatabaseId, Document, DocumentId, Error,
-    GroupId, Result, ShardId,
+    Address, Client, ClientOptions, Cluster, Database, Document, DocumentId, Error, Result, ShardId,
 };
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use psdb_core::env::{Env, SpillLimits};
-use psdb_core::raft::Offline;
+use psdb_core::internal::raft::Offline;
 use psdb_core::{Cluster, Database, Document};
 use serde_json::json;
 

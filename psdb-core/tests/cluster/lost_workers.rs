@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::protocol::ProblemKind;
-use psdb_core::worker::StoppedWorker;
+use psdb_core::internal::protocol::ProblemKind;
+use psdb_core::internal::worker::StoppedWorker;
 use psdb_core::{Client, Cluster, Error, Result};
 use serde_json::json;
 

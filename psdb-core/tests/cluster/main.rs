@@ -105,7 +105,7 @@ use std::time::Duration;
 use psdb_core::Cluster;
 use psdb_core::cluster::ClusterBuilder;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 
 /// How long a cluster may take to recover from a fault, in virtual time.
 const TIMEOUT: Duration = Duration::from_mins(1);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::protocol::WorkerStatus;
+use psdb_core::internal::protocol::WorkerStatus;
 use psdb_core::{Cluster, Error};
 use serde_json::json;
 

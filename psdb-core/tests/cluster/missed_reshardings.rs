@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::client::{Resharding, Retention};
-use psdb_core::protocol::ProblemKind;
+use psdb_core::internal::protocol::ProblemKind;
 use psdb_core::{Client, Cluster, Database, Result, ShardId};
 use serde_json::json;
 

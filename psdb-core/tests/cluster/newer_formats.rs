@@ -9,14 +9,16 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use psdb_core::codec::frame;
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk};
-use psdb_core::raft::{
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::raft::{
     Group, GroupOptions, LogHome, Offline, Position, RaftConfig, StateError, StateMachine,
 };
-use psdb_core::storage::{Record, Snapshot, Store, Wal, WalOptions};
-use psdb_core::transport::in_process::Network;
-use psdb_core::{Address, Cluster, Error, GroupId, NodeId};
+use psdb_core::internal::storage::{Record, Snapshot, Store, Wal, WalOptions};
+use psdb_core::internal::transport::in_process::Network;
+use psdb_core::internal::types::{GroupId, NodeId};
+use psdb_core::{Address, Cluster, Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -28,7 +30,7 @@ const PAGE_BYTES: u64 = 8_192;
 async fn directory(seed: u64) -> (Env, SimDisk) {
     let disk = SimDisk::with_seed(seed);
     let env = Env::simulated(seed, disk.clone());
-    psdb_core::env::random::seed_thread(seed);
+    psdb_core::internal::env::random::seed_thread(seed);
     let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
     let notes = cluster.client().create_database("notes").await.expect("creates");
     notes.insert_json(r#"{"_id": "kept"}"#).await.expect("inserts");
@@ -239,7 +241,7 @@ where
 async fn a_command_that_only_newer_builds_know_is_no_damage() {
     let disk = SimDisk::with_seed(6);
     let env = Env::simulated(6, disk.clone());
-    psdb_core::env::random::seed_thread(6);
+    psdb_core::internal::env::random::seed_thread(6);
 
     let group = start::<Result<u8, String>>(&env).await;
     let mut status = group.watch();

@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use psdb_core::codec::frame;
-use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk};
-use psdb_core::metadata::{Command, Metadata};
-use psdb_core::raft::{LogRepair, Mended, Offline, RaftConfig};
-use psdb_core::shard::Shard;
-use psdb_core::storage::{PageCache, Store};
-use psdb_core::{Cluster, Database, DocumentId, Error, GroupId};
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::metadata::{Command, Metadata};
+use psdb_core::internal::raft::{LogRepair, Mended, Offline, RaftConfig};
+use psdb_core::internal::shard::Shard;
+use psdb_core::internal::storage::{PageCache, Store};
+use psdb_core::internal::types::GroupId;
+use psdb_core::{Cluster, Database, DocumentId, Error};
 use serde_json::json;
 
 use crate::support::images::images_with;
@@ -26,7 +28,7 @@ const PAGE_BYTES: u64 = 8_192;
 async fn directory(seed: u64) -> (Env, SimDisk) {
     let disk = SimDisk::with_seed(seed);
     let env = Env::simulated(seed, disk.clone());
-    psdb_core::env::random::seed_thread(seed);
+    psdb_core::internal::env::random::seed_thread(seed);
 
     for (from, to) in [(0, 360), (360, 400)] {
         let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
@@ -308,7 +310,7 @@ async fn insert(notes: &Database, count: u32) {
 async fn a_node_without_its_log_goes_on_from_its_page_files() {
     let disk = SimDisk::with_seed(5);
     let env = Env::simulated(5, disk.clone());
-    psdb_core::env::random::seed_thread(5);
+    psdb_core::internal::env::random::seed_thread(5);
     let cluster = Cluster::open_in(env.clone(), DIR).await.expect("opens");
     let client = cluster.client();
     insert(&client.create_database("kept").index("n").await.expect("creates"), 50).await;

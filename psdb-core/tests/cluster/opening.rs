@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
-use psdb_core::raft::Offline;
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode, random};
+use psdb_core::internal::raft::Offline;
 use psdb_core::{Cluster, Database};
 use serde_json::json;
 

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::raft::RaftConfig;
-use psdb_core::worker::QueryBounds;
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::worker::QueryBounds;
 use psdb_core::{Cluster, Code, Error, Outcome};
 use serde_json::json;
 
@@ -289,8 +289,8 @@ async fn one_read_too_many_is_refused_at_once() {
 #[test]
 fn endless_nesting_is_refused() {
     use psdb_core::Value;
-    use psdb_core::codec::frame;
-    use psdb_core::protocol::ShardResponse;
+    use psdb_core::internal::codec::frame;
+    use psdb_core::internal::protocol::ShardResponse;
 
     /// Repeats the bytes that `wrap` puts before `inner`.
     fn check<T: serde::Serialize + serde::de::DeserializeOwned>(inner: T, wrap: fn(T) -> T) {

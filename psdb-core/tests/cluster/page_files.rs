@@ -5,9 +5,10 @@
 use std::path::PathBuf;
 
 use psdb_core::cluster::invariants::{Invariants, Ledger, check_trees};
-use psdb_core::env::{Disk, OpenMode};
-use psdb_core::raft::RaftConfig;
-use psdb_core::{Cluster, Database, DocumentId, LogIndex, ShardId};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::types::LogIndex;
+use psdb_core::{Cluster, Database, DocumentId, ShardId};
 use serde_json::json;
 
 use crate::{TIMEOUT, eventually, restart_everything, three_and_three};
@@ -68,7 +69,7 @@ async fn a_restart_replays_what_came_after_the_last_checkpoint() {
 async fn a_clean_stop_leaves_nothing_to_replay() {
     let disk = psdb_core::env::SimDisk::new();
     let env = psdb_core::env::Env::simulated(7, disk);
-    psdb_core::env::random::seed_thread(7);
+    psdb_core::internal::env::random::seed_thread(7);
     let cluster = Cluster::open_in(env.clone(), "/d").await.expect("opens");
 
     let notes = cluster.client().create_database("notes").index("n").shards(1).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 use psdb_core::{DocumentId, Outcome};
 use serde_json::json;
 
@@ -21,7 +21,7 @@ async fn a_leader_that_is_cut_off_answers_no_read() {
     let written = notes.insert_one(&json!({"_id": "register", "n": 1})).await.expect("inserts");
 
     let statuses = cluster.shard_status(written.shard).await;
-    let leads = |(name, status): (&String, &psdb_core::raft::GroupStatus)| {
+    let leads = |(name, status): (&String, &psdb_core::internal::raft::GroupStatus)| {
         (status.role == Role::Leader).then(|| name.clone())
     };
     let leader = statuses.iter().find_map(leads).expect("the shard has a leader");

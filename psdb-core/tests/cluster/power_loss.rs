@@ -8,7 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::env::{Disk, DiskStats, Env, Fault, SimDisk};
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::{Disk, DiskStats};
 use psdb_core::{Cluster, Database, DocumentId, Error, Outcome};
 use serde_json::json;
 
@@ -86,7 +87,7 @@ struct Operations {
 async fn run(seed: u64, cut: Option<(u64, Fault)>) -> Option<Operations> {
     let disk = SimDisk::with_seed(seed);
     let env = Env::simulated(seed, disk.clone());
-    psdb_core::env::random::seed_thread(seed);
+    psdb_core::internal::env::random::seed_thread(seed);
     if let Some((n, fault)) = cut {
         disk.fail_at(n, fault);
     }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use psdb_core::client::{Group, StaleReads};
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::codec::frame;
-use psdb_core::protocol::{Reply, ShardRequest};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{Reply, ShardRequest};
+use psdb_core::internal::raft::Role;
+use psdb_core::internal::transport::{Message, Service};
+use psdb_core::internal::types::GroupId;
 use psdb_core::query::Aggregate;
-use psdb_core::raft::Role;
-use psdb_core::transport::{Message, Service};
-use psdb_core::{Address, Cluster, Database, Document, DocumentId, Error, GroupId, ShardId, Value};
+use psdb_core::{Address, Cluster, Database, Document, DocumentId, Error, ShardId, Value};
 use serde_json::json;
 
 use crate::support::writers::DELAY;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::env::Env;
-use psdb_core::master::StoppedMaster;
+use psdb_core::internal::master::StoppedMaster;
 use psdb_core::{Client, Cluster, Result, ShardId};
 use serde_json::json;
 

@@ -50,12 +50,13 @@ use std::time::Duration;
 
 use psdb_core::client::{FeedPlace, NamedRequest, Problem, Retention, TimeUnit};
 use psdb_core::env::Env;
-use psdb_core::metadata::Metadata;
-use psdb_core::protocol::{AccessChange, Hidden, IndexState, ProblemKind, Right};
-use psdb_core::raft::{LogHome, Offline};
-use psdb_core::shard::Shard;
-use psdb_core::storage::WalOptions;
-use psdb_core::{Cluster, Document, DocumentId, Error, GroupId, Timestamp};
+use psdb_core::internal::metadata::Metadata;
+use psdb_core::internal::protocol::{AccessChange, Hidden, IndexState, ProblemKind, Right};
+use psdb_core::internal::raft::{LogHome, Offline};
+use psdb_core::internal::shard::Shard;
+use psdb_core::internal::storage::WalOptions;
+use psdb_core::internal::types::GroupId;
+use psdb_core::{Cluster, Document, DocumentId, Error, Timestamp};
 use serde_json::{Value, json};
 
 use self::accounts::{check_constraints, check_feed};

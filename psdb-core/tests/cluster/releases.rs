@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::protocol::{AccessChange, Hidden, Right};
-use psdb_core::transport::Transport;
+use psdb_core::internal::protocol::{AccessChange, Hidden, Right};
+use psdb_core::internal::transport::Transport;
 use psdb_core::{Address, Client, ClientOptions, Cluster, Document};
 use serde_json::json;
 

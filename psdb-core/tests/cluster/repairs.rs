@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use psdb_core::cluster::ClusterBuilder;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::protocol::{ShardInfo, WorkerInfo, WorkerStatus};
-use psdb_core::raft::Role;
+use psdb_core::internal::protocol::{ShardInfo, WorkerInfo, WorkerStatus};
+use psdb_core::internal::raft::Role;
 use psdb_core::{Cluster, Database, Error};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Proves that a write is applied once, however often it is sent and delivered.
 
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{DocumentId, Outcome};
 use serde_json::json;
 

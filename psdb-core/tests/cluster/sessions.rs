@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::client::{Inserted, NamedRequest};
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{Cluster, Code, DocumentId, Error, Outcome, Result, ShardId};
 use serde_json::json;
 

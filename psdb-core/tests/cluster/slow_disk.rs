@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::raft::{
+use psdb_core::internal::raft::{
     Group, GroupOptions, LogHome, Position, RaftConfig, StateError, StateMachine,
 };
-use psdb_core::storage::{PageCache, Snapshot, Store, WalOptions};
-use psdb_core::transport::in_process::Network;
-use psdb_core::{Address, GroupId, LogIndex, NodeId, ShardId};
+use psdb_core::internal::storage::{PageCache, Snapshot, Store, WalOptions};
+use psdb_core::internal::transport::in_process::Network;
+use psdb_core::internal::types::{GroupId, LogIndex, NodeId};
+use psdb_core::{Address, ShardId};
 use tokio::runtime::Runtime;
 
 use crate::support::gate::{Gate, GatedDisk};

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use psdb_core::raft::{GroupStatus, Role};
-use psdb_core::{Cluster, Code, Document, ShardId, Term};
+use psdb_core::internal::raft::{GroupStatus, Role};
+use psdb_core::internal::types::Term;
+use psdb_core::{Cluster, Code, Document, ShardId};
 use serde_json::json;
 
 use crate::{TIMEOUT, three_and_three};

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use psdb_core::client::Retention;
-use psdb_core::env::{Env, SimDisk, random};
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::env::random;
 use psdb_core::{Cluster, Database, Document, DocumentId, Error, Result};
 use serde_json::{Value, json};
 

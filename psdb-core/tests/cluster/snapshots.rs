@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use psdb_core::ShardId;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::raft::RaftConfig;
-use psdb_core::{LogIndex, ShardId};
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::types::LogIndex;
 use serde_json::json;
 
 use crate::support::writers::{DELAY, Writers};

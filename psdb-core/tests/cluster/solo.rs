@@ -7,8 +7,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
-use psdb_core::shard::Shard;
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode, random};
+use psdb_core::internal::shard::Shard;
 use psdb_core::{
     Address, Cluster, Database, Document, DocumentId, Error, Outcome, ShardId, Worker,
 };

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::env::{Disk, OpenMode};
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{Cluster, DocumentId};
 use serde_json::json;
 

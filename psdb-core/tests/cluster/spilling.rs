@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use psdb_core::client::{Group, Pipeline};
-use psdb_core::env::{Disk as _, SpillLimits};
+use psdb_core::env::SpillLimits;
+use psdb_core::internal::env::Disk as _;
 use psdb_core::query::Aggregate;
 use psdb_core::query::pipeline::{SortKey, Summary};
 use psdb_core::{Cluster, Database, Document, Value};

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, Ledger};
-use psdb_core::env::task::yield_now;
-use psdb_core::env::{Disk, Env, Fault, SimDisk, random};
-use psdb_core::raft::RaftConfig;
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::task::yield_now;
+use psdb_core::internal::env::{Disk, random};
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{Cluster, Database, DocumentId};
 use serde_json::json;
 

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use psdb_core::client::{ClusterStatus, Problem};
-use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
-use psdb_core::protocol::{ProblemKind, WorkerStatus};
-use psdb_core::raft::RaftConfig;
-use psdb_core::{Cluster, LogIndex, ShardId};
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode, random};
+use psdb_core::internal::protocol::{ProblemKind, WorkerStatus};
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::types::LogIndex;
+use psdb_core::{Cluster, ShardId};
 use serde_json::json;
 
 use crate::{eventually, leading_master, three_and_three};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use psdb_core::client::{Expiry, InsertManyError, NamedRequest};
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::codec::EncodedDocument;
 use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::codec::EncodedDocument;
 use psdb_core::{Client, Cluster, Database, DocumentId, Error};
 use serde_json::{Value, json};
 

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk, random};
+use psdb_core::env::{Env, Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode, random};
 use psdb_core::{Cluster, Error};
 use serde_json::json;
 

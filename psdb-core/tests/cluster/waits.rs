@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, try_join_all};
 use psdb_core::client::Retention;
-use psdb_core::worker::QueryBounds;
+use psdb_core::internal::worker::QueryBounds;
 use psdb_core::{Client, Cluster, Database, Error, Result};
 use serde_json::json;
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::protocol::{WorkerInfo, WorkerStatus, WorkerTraits};
+use psdb_core::internal::protocol::{WorkerInfo, WorkerStatus, WorkerTraits};
 use psdb_core::{Address, Cluster, Error, ShardId};
 use serde_json::json;
 

@@ -1,9 +1,9 @@
 //! Compares the numbers in `docs/limits.md` with the source.
 
 use psdb_core::client::{ClientOptions, NamedRequest};
-use psdb_core::query::Program;
-use psdb_core::raft::RaftConfig;
-use psdb_core::worker::QueryBounds;
+use psdb_core::internal::query::Program;
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::worker::QueryBounds;
 use psdb_core::{Cluster, Limits};
 
 use super::read;

@@ -1,6 +1,6 @@
 //! Checks that the manual explains every kind of problem that `status` reports.
 
-use psdb_core::protocol::ProblemKind;
+use psdb_core::internal::protocol::ProblemKind;
 
 use super::read;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use psdb_core::client::NamedRequest;
 use psdb_core::cluster::invariants::Ledger;
 use psdb_core::env::Task;
-use psdb_core::protocol::UserKey;
+use psdb_core::internal::protocol::UserKey;
 use psdb_core::{Client, DocumentId, Outcome};
 use serde_json::json;
 

@@ -9,8 +9,9 @@ mod keys;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use psdb_core::env::{Disk, Env, SimDisk, SpillLimits, Task};
-use psdb_core::storage::{DataKeys, Directory};
+use psdb_core::env::{Env, SimDisk, SpillLimits, Task};
+use psdb_core::internal::env::Disk;
+use psdb_core::internal::storage::{DataKeys, Directory};
 use psdb_core::{Client, ClusterBuilder, EncryptionKey, Error, Result, World};
 use regex::bytes::Regex;
 use serde_json::json;

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::World;
-use psdb_core::env::{Disk, OpenMode, SimDisk, Task};
-use psdb_core::storage::{PageCache, Store, keyring_of};
+use psdb_core::env::{SimDisk, Task};
+use psdb_core::internal::env::{Disk, OpenMode};
+use psdb_core::internal::storage::{PageCache, Store, keyring_of};
 
 use crate::{Setting, eventually};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::Fault;
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::{Client, Cluster, World, simulate};
 use serde_json::json;
 

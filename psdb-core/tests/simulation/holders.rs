@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use psdb_core::env::{Instant, Task};
-use psdb_core::protocol::MasterRequest;
+use psdb_core::env::Task;
+use psdb_core::internal::env::Instant;
+use psdb_core::internal::protocol::MasterRequest;
 use psdb_core::{Error, Lock, LockGuard};
 
 use crate::{Setting, assert_no_mistake};

@@ -62,7 +62,7 @@ fn seeds(text: &str) -> RangeInclusive<u64> {
 }
 
 /// Begins each line of the log with the time of the trace.
-struct SimulatedTime(Env, psdb_core::env::Instant);
+struct SimulatedTime(Env, psdb_core::internal::env::Instant);
 
 impl FormatTime for SimulatedTime {
     fn format_time(&self, line: &mut Writer<'_>) -> std::fmt::Result {

@@ -14,9 +14,9 @@ use futures_util::future::join_all;
 use psdb_core::client::Retention;
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::Env;
-use psdb_core::master::StoppedMaster;
-use psdb_core::raft::RaftConfig;
-use psdb_core::worker::StoppedWorker;
+use psdb_core::internal::master::StoppedMaster;
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::worker::StoppedWorker;
 use psdb_core::{Client, Cluster, Database, Error, World, simulate};
 use serde_json::json;
 

@@ -59,15 +59,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
-use psdb_core::env::Instant;
-use psdb_core::protocol::{MasterRequest, MasterResponse};
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::env::Instant;
+use psdb_core::internal::protocol::{MasterRequest, MasterResponse};
+use psdb_core::internal::raft::RaftConfig;
+use psdb_core::internal::transport::Service;
+use psdb_core::internal::transport::leader_caller::LeaderCaller;
+use psdb_core::internal::types::GroupId;
 use psdb_core::testing::simulation::each_seed;
-use psdb_core::transport::Service;
-use psdb_core::transport::leader_caller::LeaderCaller;
 use psdb_core::{
-    Address, Client, Cluster, Code, Database, Document, DocumentId, Error, GroupId, Value, World,
-    simulate,
+    Address, Client, Cluster, Code, Database, Document, DocumentId, Error, Value, World, simulate,
 };
 use serde_json::json;
 

@@ -5,12 +5,15 @@
 
 use std::time::Duration;
 
-use psdb_core::codec::frame;
+use psdb_core::ShardId;
 use psdb_core::env::Task;
-use psdb_core::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
-use psdb_core::sharding::ShardMap;
-use psdb_core::transport::{Message, Service};
-use psdb_core::{GroupId, ShardId};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{
+    MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
+};
+use psdb_core::internal::sharding::ShardMap;
+use psdb_core::internal::transport::{Message, Service};
+use psdb_core::internal::types::GroupId;
 
 use crate::{RECOVERY, Setting};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use psdb_core::client::Group;
 use psdb_core::env::{SpillLimits, Task};
-use psdb_core::protocol::IndexState;
+use psdb_core::internal::protocol::IndexState;
 use psdb_core::query::pipeline::{Frame, Function, Join, SortKey, Summary, Window, WindowFunction};
 use psdb_core::{Database, Document, DocumentId, Error, Outcome, Result, Value};
 use serde_json::json;

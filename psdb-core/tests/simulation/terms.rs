@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb_core::env::Task;
-use psdb_core::raft::Role;
+use psdb_core::internal::raft::Role;
 
 use crate::Setting;
 

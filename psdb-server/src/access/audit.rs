@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::ValueEnum;
 use http::HeaderMap;
-use psdb::protocol::Effect;
+use psdb::internal::protocol::Effect;
 use serde::{Deserialize, Serialize};
 use tonic::Code;
 

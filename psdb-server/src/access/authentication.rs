@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
-use psdb::protocol::{AccessRules, Effect, Need, Operation};
-use psdb::wire::methods::operation_of;
-use psdb::wire::status;
+use psdb::internal::protocol::{AccessRules, Effect, Need, Operation};
+use psdb::internal::wire::methods::operation_of;
+use psdb::internal::wire::status;
 use psdb::{Error, Outcome};
 use tonic::body::Body;
 

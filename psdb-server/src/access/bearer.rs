@@ -11,7 +11,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use psdb::access::hash_of_token;
-use psdb::protocol::{AccessRules, TokenHash, UserKey};
+use psdb::internal::protocol::{AccessRules, TokenHash, UserKey};
 use psdb::{Error, Timestamp};
 use ring::hmac;
 
@@ -138,7 +138,7 @@ mod tests {
 
     use std::collections::BTreeSet;
 
-    use psdb::protocol::{Hidden, UserRecord};
+    use psdb::internal::protocol::{Hidden, UserRecord};
 
     use super::*;
 

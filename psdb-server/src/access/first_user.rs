@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb::protocol::{AccessChange, Hidden, Right, Role};
+use psdb::internal::protocol::{AccessChange, Hidden, Right, Role};
 use psdb::{Client, Error};
 
 use super::Access;

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::access::{hash_password, hash_password_with, is_password};
-use psdb::env::Instant;
-use psdb::env::lock::{Mutex, rank};
-use psdb::protocol::Hidden;
+use psdb::internal::env::Instant;
+use psdb::internal::env::lock::{Mutex, rank};
+use psdb::internal::protocol::Hidden;
 use psdb::{Error, Outcome, Timestamp};
 use tokio::sync::Semaphore;
 
@@ -112,7 +112,8 @@ impl Access {
         from: Option<IpAddr>,
     ) -> Result<(String, Duration), Error> {
         // A name that no user can have is not worth remembering.
-        let name = if psdb::validate_database_name(user).is_ok() { user } else { "" };
+        let name =
+            if psdb::internal::types::validate_database_name(user).is_ok() { user } else { "" };
         let guesser = (name.to_owned(), from);
         if let Some(refusal) = self.logins.refusal(&guesser) {
             return Err(refusal);

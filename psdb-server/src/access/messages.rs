@@ -14,15 +14,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb::env::lock::{Mutex, rank};
-use psdb::protocol::{
+use psdb::Error;
+use psdb::internal::env::lock::{Mutex, rank};
+use psdb::internal::protocol::{
     AccessRequest, AccessRules, ConstraintRequest, Envelope, FeedPage, Framed, LockRequest,
     LockResponse, MasterRequest, MasterResponse, Need, Operation, Ownable, Reply, RequestOwner,
     Role, ShardEnvelope, ShardNeed, ShardRequest, ShardResponse, TransactionId, TransactionRequest,
     TransactionResponse,
 };
-use psdb::transport::{Message, Service};
-use psdb::{DatabaseId, Error};
+use psdb::internal::transport::{Message, Service};
+use psdb::internal::types::DatabaseId;
 use tokio::time::timeout;
 
 use super::audit::{self, AuditMode, AuditRecord};

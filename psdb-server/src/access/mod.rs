@@ -42,9 +42,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use psdb::env::lock::{Mutex, rank};
-use psdb::protocol::{AccessChange, AccessRules, LayoutName, Need, Right, UserKey};
-use psdb::{Client, DatabaseId, Error, Outcome, Timestamp};
+use psdb::internal::env::lock::{Mutex, rank};
+use psdb::internal::protocol::{AccessChange, AccessRules, LayoutName, Need, Right, UserKey};
+use psdb::internal::types::DatabaseId;
+use psdb::{Client, Error, Outcome, Timestamp};
 use tokio::sync::watch;
 
 pub(crate) use audit::{AuditMode, AuditSlot, write_refusal};

@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use psdb::master::PasswordReset;
-use psdb::protocol::AccessChange;
-use psdb::storage::Directory;
+use psdb::internal::master::PasswordReset;
+use psdb::internal::protocol::AccessChange;
+use psdb::internal::storage::Directory;
 use psdb::{Client, Error};
 
 use super::AuditMode;

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::Client;
-use psdb::cluster::NodeHandler;
-use psdb::env::lock::Mutex;
-use psdb::env::{Disk, OpenMode};
-use psdb::master::Master;
-use psdb::protocol::{AccessRules, Symptom};
-use psdb::storage::Directory;
+use psdb::internal::cluster::NodeHandler;
+use psdb::internal::env::lock::Mutex;
+use psdb::internal::env::{Disk, OpenMode};
+use psdb::internal::master::Master;
+use psdb::internal::protocol::{AccessRules, Symptom};
+use psdb::internal::storage::Directory;
 use tokio::sync::watch;
 
 use super::logins::Logins;

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use psdb::IndexName;
-use psdb::protocol::{
+use psdb::internal::protocol::{
     AccessChange, AccessRequest, DefinitionName, IndexDefinition, MasterRequest, Need, Operation,
 };
-use psdb::wire::audit_value::AuditValue;
+use psdb::internal::wire::audit_value::AuditValue;
 
 /// The longest text of a user in a line, in characters. No valid name is longer.
 const LONGEST: usize = 300;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use psdb::access::NewToken;
+use psdb::internal::protocol::{AccessChange, Operation, Right};
+use psdb::internal::wire::methods::Targeted;
 use psdb::proto::v1;
 use psdb::proto::v1::access_service_server::AccessService;
-use psdb::protocol::{AccessChange, Operation, Right};
-use psdb::wire::methods::Targeted;
 use tonic::{Request, Response, Status};
 
 use super::fields::{failed_access, failed_in};

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use psdb::client::Transaction;
+use psdb::internal::wire::document::ACCEPTED_BYTES;
+use psdb::internal::wire::methods::{Target, Targeted as _};
+use psdb::internal::wire::status;
 use psdb::operations::{Documents, Operation};
 use psdb::proto::v1;
 use psdb::proto::v1::batch_result::Result as Done;
 use psdb::proto::v1::batch_step::Step;
-use psdb::wire::document::ACCEPTED_BYTES;
-use psdb::wire::methods::{Target, Targeted as _};
-use psdb::wire::status;
 use psdb::{Client, Error, Result};
 use tonic::Status;
 

@@ -3,9 +3,9 @@
 //! **See also:** `insertions`, for streams of documents.
 
 use bytes::Bytes;
+use psdb::internal::wire::document::{from_found, from_inserted, from_skipped, from_updated};
 use psdb::operations::{Documents, Edit, Patch, Returned, WriteSpec};
 use psdb::proto::v1;
-use psdb::wire::document::{from_found, from_inserted, from_skipped, from_updated};
 use psdb::{Error, Result, Timestamp};
 
 use super::parameters;

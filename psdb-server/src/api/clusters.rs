@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 
+use psdb::internal::protocol::{MasterInfo, ShardInfo, WorkerInfo};
+use psdb::internal::transport::VERSION;
+use psdb::internal::wire::{cluster, status};
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_server::ClusterService;
-use psdb::protocol::{MasterInfo, ShardInfo, WorkerInfo};
-use psdb::transport::VERSION;
-use psdb::wire::{cluster, status};
 use psdb::{Address, Client, Error, ShardId};
 use tonic::{Request, Response};
 

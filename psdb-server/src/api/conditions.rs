@@ -6,8 +6,9 @@
 //! Invariant: a document on which the lambda raises never makes a condition hold. It is not the
 //! required one, and it is not absent, unless another part of the lambda excludes it.
 
+use psdb::internal::query::{Arguments, BoundPrograms, EvalError, Program, Programs, Purpose};
 use psdb::proto::v1;
-use psdb::query::{Arguments, BoundPrograms, EvalError, Lambda, Program, Programs, Purpose};
+use psdb::query::Lambda;
 use psdb::{Client, Document, DocumentId, Error, Outcome, Result};
 
 use super::{changes, parameters};

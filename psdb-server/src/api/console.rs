@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use psdb::cluster::{NodeRole, NodeState};
+use psdb::internal::protocol::{Role, SlowQuery, WorkerActivity};
+use psdb::internal::types::DatabaseId;
 use psdb::operations::Operation;
 use psdb::proto::v1;
 use psdb::proto::v1::cause_fault_request::Fault;
 use psdb::proto::v1::console_service_server::ConsoleService;
-use psdb::protocol::{Role, SlowQuery, WorkerActivity};
-use psdb::{Cluster, DatabaseId, Error, Result};
+use psdb::{Cluster, Error, Result};
 use tonic::{Request, Response};
 
 use super::{Answer, Api, failed};

@@ -3,10 +3,10 @@
 
 use psdb::FieldPath;
 use psdb::client::{Language, SearchKind, TimeUnit};
+use psdb::internal::protocol::{Need, Operation};
+use psdb::internal::wire::database;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_server::DatabaseService;
-use psdb::protocol::{Need, Operation};
-use psdb::wire::database;
 use tonic::{Request, Response, Status};
 
 use super::{Answer, Api, failed, fields};
@@ -33,7 +33,8 @@ impl DatabaseService for Api {
         creation.await.map_err(|error| fields::failed_database(&error, &request))?;
 
         let info = client.get_database(&request.name).await.map_err(failed)?;
-        let database = Some(database::from_info(&info, psdb::protocol::ShardStats::default()));
+        let database =
+            Some(database::from_info(&info, psdb::internal::protocol::ShardStats::default()));
         Ok(Response::new(v1::CreateDatabaseResponse { database }))
     }
 
@@ -285,7 +286,7 @@ impl DatabaseService for Api {
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 pub(super) fn failed_in_shards(error: psdb::Error) -> Status {
     let is_invalid = matches!(error, psdb::Error::InvalidRequest { .. });
-    psdb::wire::status::from_error_in(&error, is_invalid.then_some("shards"))
+    psdb::internal::wire::status::from_error_in(&error, is_invalid.then_some("shards"))
 }
 
 fn resharding_of(state: psdb::client::Resharding) -> v1::Resharding {

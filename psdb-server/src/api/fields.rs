@@ -9,11 +9,12 @@
 use std::borrow::Cow;
 
 use psdb::client::SearchKind;
+use psdb::internal::protocol::{AccessChange, IndexDefinition};
+use psdb::internal::query::Program;
+use psdb::internal::wire::status;
 use psdb::operations::GroupSpec;
 use psdb::proto::v1;
-use psdb::protocol::{AccessChange, IndexDefinition};
-use psdb::query::{Program, lambda};
-use psdb::wire::status;
+use psdb::query::lambda;
 use psdb::{Code, Error, FieldPath, Limits};
 use tonic::{Response, Status};
 

@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::stream::unfold;
-use psdb::env::Instant;
-use psdb::protocol::{ShardInfo, WorkerStatus};
-use psdb::raft::LogHome;
+use psdb::internal::env::Instant;
+use psdb::internal::protocol::{ShardInfo, WorkerStatus};
+use psdb::internal::raft::LogHome;
 use psdb::{Address, Client};
 use tokio::sync::Mutex;
 use tonic::server::NamedService;
@@ -229,7 +229,8 @@ fn is_writable(shard: &ShardInfo, alive: &BTreeSet<Address>) -> bool {
 mod tests {
     //! Proves that a shard accepts writes only if both its leader and a majority are alive.
 
-    use psdb::{LogIndex, ShardId, Term};
+    use psdb::ShardId;
+    use psdb::internal::types::{LogIndex, Term};
 
     use super::*;
 

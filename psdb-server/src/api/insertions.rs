@@ -16,12 +16,12 @@ use std::sync::{Arc, OnceLock};
 use futures_util::stream::unfold;
 use prost::Message as _;
 use psdb::client::{InsertManyError, Inserted};
+use psdb::internal::wire::document::{self, FITTING_RESULTS};
+use psdb::internal::wire::failed_documents::FailedDocuments;
+use psdb::internal::wire::methods::{Target, Targeted as _};
+use psdb::internal::wire::status::from_error_in;
 use psdb::operations::Operation;
 use psdb::proto::v1;
-use psdb::wire::document::{self, FITTING_RESULTS};
-use psdb::wire::failed_documents::FailedDocuments;
-use psdb::wire::methods::{Target, Targeted as _};
-use psdb::wire::status::from_error_in;
 use psdb::{Error, Outcome, Result};
 use tonic::{Code, Request, Status, Streaming};
 

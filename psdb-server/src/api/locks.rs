@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use psdb::client::Lock;
+use psdb::internal::protocol::Operation;
+use psdb::internal::types::{validate_lock_ttl, validate_lock_wait};
+use psdb::internal::wire::lock;
 use psdb::proto::v1;
 use psdb::proto::v1::lock_service_server::LockService;
-use psdb::protocol::Operation;
-use psdb::wire::lock;
-use psdb::{Address, Error, validate_lock_ttl, validate_lock_wait};
+use psdb::{Address, Error};
 use tonic::{Request, Response, Status};
 
 use super::fields::failed_in;

@@ -9,7 +9,7 @@
 //! Invariant: a service gets a client only for a user that a [`Permit`](permit::Permit) has
 //! admitted.
 //!
-//! **See also:** `psdb::wire::methods` for the operation of each method, and `psdb::operations` and
+//! **See also:** `psdb::internal::wire::methods` for the operation of each method, and `psdb::operations` and
 //! `psdb::client` for what the requests do.
 
 mod access;
@@ -42,6 +42,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::env::Env;
+use psdb::internal::protocol::UserKey;
+use psdb::internal::wire::{document, status};
 use psdb::proto::v1::access_service_server::AccessServiceServer;
 use psdb::proto::v1::cluster_service_server::ClusterServiceServer;
 use psdb::proto::v1::console_service_server::ConsoleServiceServer;
@@ -52,8 +54,6 @@ use psdb::proto::v1::file_service_server::FileServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
 use psdb::proto::v1::pipeline_service_server::PipelineServiceServer;
 use psdb::proto::v1::transaction_service_server::TransactionServiceServer;
-use psdb::protocol::UserKey;
-use psdb::wire::{document, status};
 use psdb::{Client, Cluster, Limits};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;

@@ -17,9 +17,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use psdb::client::{NamedRequest, Snapshot, Transaction};
-use psdb::env::lock::{Mutex, rank};
-use psdb::env::{Env, Instant};
-use psdb::wire::methods::Target;
+use psdb::env::Env;
+use psdb::internal::env::Instant;
+use psdb::internal::env::lock::{Mutex, rank};
+use psdb::internal::wire::methods::Target;
 use psdb::{Client, Error, Limits, Outcome, Result};
 
 use super::permit::Needs;
@@ -413,7 +414,7 @@ mod tests {
     //! Proves that the transactions of a node are bounded in number, bytes and time.
 
     use psdb::Cluster;
-    use psdb::protocol::Operation;
+    use psdb::internal::protocol::Operation;
 
     use super::*;
 

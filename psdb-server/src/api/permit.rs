@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::unfold;
 use http::Extensions;
-use psdb::protocol::{Effect, Need, Operation, Role, UserKey};
-use psdb::wire::methods::Target;
+use psdb::internal::protocol::{Effect, Need, Operation, Role, UserKey};
+use psdb::internal::wire::methods::Target;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 

@@ -9,12 +9,12 @@
 use std::mem::take;
 
 use bytes::Bytes;
+use psdb::internal::wire::document::from_skipped;
+use psdb::internal::wire::methods::{Target, Targeted as _};
 use psdb::operations::{Documents, Effect, Operation, Rows};
 use psdb::proto::v1;
 use psdb::proto::v1::pipeline_service_server::PipelineService;
 use psdb::query::pipeline::PipelineSpec;
-use psdb::wire::document::from_skipped;
-use psdb::wire::methods::{Target, Targeted as _};
 use psdb::{Error, Result};
 use tonic::Request;
 

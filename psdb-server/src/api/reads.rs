@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use psdb::client::{ResultPage, Stale};
+use psdb::internal::wire::document::{from_found, from_skipped};
 use psdb::operations::{Description, Documents, FieldInfo, GroupSpec, Groups, Reading, Row, Rows};
 use psdb::proto::v1;
 use psdb::query::{Aggregate, QuerySpec, lambda};
-use psdb::wire::document::{from_found, from_skipped};
 use psdb::{Error, Result};
 
 use super::parameters;

@@ -6,10 +6,10 @@
 use std::ops::Deref;
 use std::time::Duration;
 
+use psdb::internal::transport::BoxFuture;
+use psdb::internal::wire::methods::{Target, Targeted};
 use psdb::operations::{Documents, Effect, IdempotencyKey};
 use psdb::proto::v1;
-use psdb::transport::BoxFuture;
-use psdb::wire::methods::{Target, Targeted};
 use psdb::{Client, Error, Result};
 use tonic::{Request, Status};
 

@@ -3,10 +3,10 @@
 //! **See also:** `open_transactions` keeps them, and `scope` leads requests into them.
 
 use psdb::client::TransactionOutcome;
+use psdb::internal::protocol::Operation;
+use psdb::internal::wire::methods::Target;
 use psdb::proto::v1;
 use psdb::proto::v1::transaction_service_server::TransactionService;
-use psdb::protocol::Operation;
-use psdb::wire::methods::Target;
 use psdb::{Error, Result};
 use tonic::{Request, Response, Status};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use psdb::cluster::NodeRole;
-use psdb::transport::{BoxFuture, Hello, Message, NodeEntry, Transport};
+use psdb::internal::transport::{BoxFuture, Hello, Message, NodeEntry, Transport};
 use psdb::{Address, Cluster};
 
 use crate::access::{Access, FirstUser, RulesSource};

@@ -10,8 +10,8 @@
 
 use std::sync::Arc;
 
-use psdb::protocol::{LimitClass, Operation};
-use psdb::wire::methods::operation_of;
+use psdb::internal::protocol::{LimitClass, Operation};
+use psdb::internal::wire::methods::operation_of;
 use psdb::{Error, Limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

@@ -6,10 +6,10 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt as _;
 use http::{HeaderMap, Request, Response};
-use psdb::env::within_request;
-use psdb::protocol::Operation;
-use psdb::wire::methods::operation_of;
-use psdb::wire::status;
+use psdb::internal::env::within_request;
+use psdb::internal::protocol::Operation;
+use psdb::internal::wire::methods::operation_of;
+use psdb::internal::wire::status;
 use psdb::{Error, Outcome};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
@@ -88,7 +88,7 @@ fn refine(
         // which no handler has seen.
         Some(status) if status.code() == tonic::Code::OutOfRange => {
             let error = if path.ends_with("/ExecuteBatch") {
-                let bytes = psdb::wire::document::ACCEPTED_BYTES;
+                let bytes = psdb::internal::wire::document::ACCEPTED_BYTES;
                 let limit = format!("a batch has over {bytes} bytes; use BeginTransaction");
                 Error::TransactionLimit { limit }
             } else {

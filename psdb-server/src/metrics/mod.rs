@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use http::{Method, Request, Response, StatusCode, header};
-use psdb::env::Instant;
+use psdb::internal::env::Instant;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::body::Body;

@@ -8,9 +8,9 @@
 
 use std::time::Duration;
 
-use psdb::cluster::{GroupReport, NodeReport};
-use psdb::raft::{RepairFigures, Role};
-use psdb::transport::VERSION;
+use psdb::internal::cluster::{GroupReport, NodeReport};
+use psdb::internal::raft::{RepairFigures, Role};
+use psdb::internal::transport::VERSION;
 
 use super::NodeCounters;
 use super::exposition::{Exposition, MetricKind};

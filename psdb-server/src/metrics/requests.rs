@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
-use psdb::env::Instant;
-use psdb::env::lock::{Mutex, rank};
-use psdb::wire::methods::operation_of;
+use psdb::internal::env::Instant;
+use psdb::internal::env::lock::{Mutex, rank};
+use psdb::internal::wire::methods::operation_of;
 use tonic::Code;
 use tonic::body::Body;
 

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use psdb::Cluster;
-use psdb::cluster::{NodeHandler, NodeReport};
-use psdb::env::{DiskStats, Env, Space};
-use psdb::raft::RepairFigures;
-use psdb::storage::PageCache;
-use psdb::worker::{ExpiryFigures, FeedFigures, TransactionFigures, Worker};
+use psdb::env::Env;
+use psdb::internal::cluster::{NodeHandler, NodeReport};
+use psdb::internal::env::{DiskStats, Space};
+use psdb::internal::raft::RepairFigures;
+use psdb::internal::storage::PageCache;
+use psdb::internal::worker::{ExpiryFigures, FeedFigures, TransactionFigures, Worker};
 
 /// What the metrics describe.
 pub(crate) enum MetricsSource {

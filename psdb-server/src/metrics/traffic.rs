@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use psdb::transport::Service;
+use psdb::internal::transport::Service;
 
 /// The number and total size of received messages, by service.
 #[derive(Debug, Default)]

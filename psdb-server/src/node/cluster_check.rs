@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use psdb::Address;
+use psdb::internal::tls::TlsDialer;
+use psdb::internal::transport::{PROTOCOL, VERSION};
 use psdb::proto::internal::HandshakeRequest;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
-use psdb::tls::TlsDialer;
-use psdb::transport::{PROTOCOL, VERSION};
 use tonic::transport::Endpoint;
 
 use super::local::LocalNode;

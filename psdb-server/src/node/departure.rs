@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use psdb::Error;
-use psdb::env::OpenMode;
+use psdb::internal::env::OpenMode;
 
 use super::Node;
 use super::stateful_set::StatefulSet;

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use psdb::cluster::NodeHandler;
+use psdb::internal::cluster::NodeHandler;
 
 /// How often a master looks whether it knows its cluster.
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -1,14 +1,14 @@
 //! The node as its connections see it: its name and addresses, the nodes it knows, its answers.
 //!
-//! **See also:** `serve` receives messages, `psdb::transport` sends them.
+//! **See also:** `serve` receives messages, `psdb::internal::transport` sends them.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use psdb::Address;
-use psdb::cluster::NodeHandler;
-use psdb::storage::Directory;
-use psdb::transport::{
+use psdb::internal::cluster::NodeHandler;
+use psdb::internal::storage::Directory;
+use psdb::internal::transport::{
     Acquaintance, AddressBook, BoxFuture, Handler as _, Hello, Message, NodeEntry,
 };
 

@@ -2,14 +2,14 @@
 //!
 //! The function call matters: a node that leads a shard gets many requests from its own client.
 //!
-//! **See also:** `psdb::transport::Dialer`, which sends to other nodes.
+//! **See also:** `psdb::internal::transport::Dialer`, which sends to other nodes.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use psdb::Address;
 use psdb::env::Env;
-use psdb::transport::{BoxFuture, Dialer, Message, Transport, TransportError};
+use psdb::internal::transport::{BoxFuture, Dialer, Message, Transport, TransportError};
 
 use super::local::LocalNode;
 use crate::serve::MessageTarget as _;

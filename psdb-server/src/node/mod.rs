@@ -29,13 +29,14 @@ mod stateful_set;
 use std::path::Path;
 use std::sync::Arc;
 
-use psdb::cluster::{NodeHandler, NodeRole};
+use psdb::cluster::NodeRole;
 use psdb::env::Env;
-use psdb::master::{Master, MasterOptions};
-use psdb::raft::LogHome;
-use psdb::storage::{Directory, PageCache, WalOptions};
-use psdb::transport::{Dialer, Lanes, NodeEntry, Transport};
-use psdb::worker::{Worker, WorkerOptions};
+use psdb::internal::cluster::NodeHandler;
+use psdb::internal::master::{Master, MasterOptions};
+use psdb::internal::raft::LogHome;
+use psdb::internal::storage::{Directory, PageCache, WalOptions};
+use psdb::internal::transport::{Dialer, Lanes, NodeEntry, Transport};
+use psdb::internal::worker::{Worker, WorkerOptions};
 use psdb::{Address, Client, ClientOptions};
 use tokio::net::TcpListener;
 

@@ -14,7 +14,7 @@ use http::header::{ACCEPT, AUTHORIZATION, HOST};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
-use psdb::tls::{config_for_clients, read_authorities, server_name};
+use psdb::internal::tls::{config_for_clients, read_authorities, server_name};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

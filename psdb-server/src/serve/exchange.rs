@@ -20,10 +20,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use psdb::Error;
-use psdb::env::Instant;
+use psdb::internal::env::Instant;
+use psdb::internal::protocol::{Framed as _, Reply};
+use psdb::internal::transport::{QUEUE, is_feed_poll, wanted_in_batches};
 use psdb::proto::internal as proto;
-use psdb::protocol::{Framed as _, Reply};
-use psdb::transport::{QUEUE, is_feed_poll, wanted_in_batches};
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 

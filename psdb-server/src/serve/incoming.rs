@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 use futures_util::{Stream, StreamExt as _};
-use psdb::env::{descriptors, sleep};
+use psdb::internal::env::{descriptors, sleep};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::TcpIncoming;
 

@@ -40,10 +40,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::{Stream, TryStreamExt as _};
 use http::{Request, Response};
+use psdb::internal::protocol::TokenHash;
+use psdb::internal::transport::MESSAGE_LIMIT_BYTES;
 use psdb::proto::internal::transport_service_server::TransportServiceServer;
 use psdb::proto::v1;
-use psdb::protocol::TokenHash;
-use psdb::transport::MESSAGE_LIMIT_BYTES;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -302,7 +302,7 @@ impl Port {
 /// Serves one listener until the process stops and its connections are closed.
 async fn serve(
     port: Port,
-    connections: impl Stream<Item = io::Result<(psdb::tls::Stream, RemoteCaller)>>,
+    connections: impl Stream<Item = io::Result<(psdb::internal::tls::Stream, RemoteCaller)>>,
     stopping: impl Future<Output = ()>,
 ) {
     let port = Arc::new(port);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use psdb::Address;
-use psdb::transport::{BoxFuture, Hello, Message, NodeEntry};
+use psdb::internal::transport::{BoxFuture, Hello, Message, NodeEntry};
 
 /// Why a message was refused before the core saw it.
 pub(crate) type MessageRefusal = String;

@@ -7,15 +7,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use psdb::cluster::{Cluster, NodeRole};
-use psdb::codec::frame;
 use psdb::env::Env;
-use psdb::proto::internal as proto;
-use psdb::protocol::{FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted};
-use psdb::transport::{
+use psdb::internal::codec::frame;
+use psdb::internal::protocol::{FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted};
+use psdb::internal::transport::{
     Acquaintance, BoxFuture, Dialer, Hello, Lanes, Message, NodeEntry, Service, Transport as _,
     TransportError,
 };
-use psdb::{Address, DatabaseId, Error, GroupId};
+use psdb::internal::types::{DatabaseId, GroupId};
+use psdb::proto::internal as proto;
+use psdb::{Address, Error};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -252,8 +253,8 @@ async fn a_message_whose_sender_has_given_up_is_not_looked_at() {
         ..proto::Message::default()
     };
 
-    let arrived = psdb::env::Instant::now();
-    while psdb::env::Instant::now().elapsed_since(arrived) < Duration::from_millis(5) {
+    let arrived = psdb::internal::env::Instant::now();
+    while psdb::internal::env::Instant::now().elapsed_since(arrived) < Duration::from_millis(5) {
         tokio::task::yield_now().await;
     }
     let late = service().answer(message(5), arrived).await.result;

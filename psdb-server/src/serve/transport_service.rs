@@ -17,13 +17,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use psdb::env::Instant;
+use psdb::internal::env::Instant;
+use psdb::internal::protocol::{Framed as _, Need, Reply, need_of_lock};
+use psdb::internal::transport::{BoxFuture, Message, PROTOCOL, Service, VERSION, check_protocol};
+use psdb::internal::types::GroupId;
+use psdb::internal::wire::{node_entry, status};
 use psdb::proto::internal as proto;
 use psdb::proto::internal::transport_service_server::TransportService;
-use psdb::protocol::{Framed as _, Need, Reply, need_of_lock};
-use psdb::transport::{BoxFuture, Message, PROTOCOL, Service, VERSION, check_protocol};
-use psdb::wire::{node_entry, status};
-use psdb::{Address, Error, GroupId};
+use psdb::{Address, Error};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 

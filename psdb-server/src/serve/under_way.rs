@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::{Request, Response};
 use http_body::Body as _;
-use psdb::env::lock::{Mutex, rank};
+use psdb::internal::env::lock::{Mutex, rank};
 use tokio::sync::Notify;
 use tonic::body::Body;
 

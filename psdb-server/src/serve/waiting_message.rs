@@ -13,13 +13,13 @@
 //! Workers answer queries within a second, so the node does not wait long for "ask again".
 
 use bytes::Bytes;
-use psdb::env::task::caught;
-use psdb::proto::internal as proto;
-use psdb::proto::internal::reply::Result as Answer;
-use psdb::protocol::{
+use psdb::internal::env::task::caught;
+use psdb::internal::protocol::{
     Envelope, Framed as _, LockRequest, MasterRequest, Reply, ShardRequest, ShardResponse,
 };
-use psdb::transport::BoxFuture;
+use psdb::internal::transport::BoxFuture;
+use psdb::proto::internal as proto;
+use psdb::proto::internal::reply::Result as Answer;
 use psdb::{Address, Error};
 use tokio::sync::watch;
 
@@ -124,11 +124,11 @@ mod tests {
     use std::time::Duration;
 
     use futures_util::FutureExt as _;
-    use psdb::protocol::MasterResponse;
-    use psdb::{ClientId, LogIndex, RequestId};
+    use psdb::internal::protocol::MasterResponse;
+    use psdb::internal::types::{ClientId, LogIndex, RequestId};
     use serde::de::DeserializeOwned;
 
-    use psdb::codec::frame;
+    use psdb::internal::codec::frame;
 
     use super::*;
 

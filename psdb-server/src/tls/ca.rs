@@ -28,7 +28,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use psdb::tls::{Validity, provider, read_authorities, read_expiry, read_private_key};
+use psdb::internal::tls::{Validity, provider, read_authorities, read_expiry, read_private_key};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     KeyUsagePurpose, PublicKeyData, SignatureAlgorithm, SigningKey,

@@ -21,8 +21,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use psdb::tls::node_uri;
-use psdb::validate_database_name;
+use psdb::internal::tls::node_uri;
+use psdb::internal::types::validate_database_name;
 use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType,
 };

@@ -9,7 +9,7 @@
 
 use http::Request;
 use psdb::Error;
-use psdb::wire::status;
+use psdb::internal::wire::status;
 use tonic::Status;
 use tonic::body::Body;
 

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use psdb::protocol::{Finding, Symptom};
-use psdb::tls::{Validity, read_validities};
+use psdb::internal::protocol::{Finding, Symptom};
+use psdb::internal::tls::{Validity, read_validities};
 
 const HOUR_SECONDS: u64 = 60 * 60;
 const DAY_SECONDS: u64 = 24 * HOUR_SECONDS;

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::Address;
-use psdb::protocol::{Finding, Symptom};
-use psdb::tls::{TlsDialer, node_name_in};
+use psdb::internal::protocol::{Finding, Symptom};
+use psdb::internal::tls::{TlsDialer, node_name_in};
 use tokio::sync::watch;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;

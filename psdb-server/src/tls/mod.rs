@@ -12,7 +12,7 @@
 //! Invariant: no service sees a request that [`TlsCheck`] refuses. Only probes are answered before
 //! it.
 //!
-//! **See also:** `psdb::tls`, which begins connections.
+//! **See also:** `psdb::internal::tls`, which begins connections.
 
 mod accept;
 mod ca;

@@ -15,8 +15,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use psdb::protocol::{Finding, Symptom};
-use psdb::tls::{
+use psdb::internal::protocol::{Finding, Symptom};
+use psdb::internal::tls::{
     HTTP2, Validity, config_for_nodes, explain_certificate, node_name_in, node_uri, provider,
     read_authorities, read_own_certificate, server_name,
 };

@@ -16,9 +16,9 @@ use http_body_util::BodyExt as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message as _;
 use psdb::Error;
+use psdb::internal::protocol::Operation;
+use psdb::internal::wire::status;
 use psdb::proto::v1;
-use psdb::protocol::Operation;
-use psdb::wire::status;
 use tonic::{Code, Status};
 
 use super::failure::{self, HttpRefusal, last_line};

@@ -12,7 +12,7 @@ use http::Version;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use psdb::Error;
-use psdb::wire::status;
+use psdb::internal::wire::status;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
@@ -149,7 +149,7 @@ mod tests {
     /// Sends parts of these sizes, each after a pause. Returns the reason of the refusal, if any.
     async fn send(parts: Vec<(u64, usize)>) -> Option<String> {
         let parts = futures_util::stream::iter(parts).then(|(seconds, bytes)| async move {
-            psdb::env::sleep(Duration::from_secs(seconds)).await;
+            psdb::internal::env::sleep(Duration::from_secs(seconds)).await;
             Ok::<_, Status>(vec![b' '; bytes])
         });
         let read = read(Body::from_stream(parts), 2 << 20, &BodyBudget::default().share()).await;

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use psdb::Outcome;
-use psdb::wire::status::{DOMAIN, outcome_of, reason_of};
+use psdb::internal::wire::status::{DOMAIN, outcome_of, reason_of};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};

@@ -11,8 +11,8 @@ use axum::response::Response;
 use futures_util::stream::unfold;
 use http::{HeaderMap, HeaderValue};
 use prost::Message as _;
+use psdb::internal::wire::status::reason_of;
 use psdb::proto::v1;
-use psdb::wire::status::reason_of;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
@@ -126,8 +126,9 @@ mod tests {
     use futures_util::StreamExt as _;
     use futures_util::stream::{iter, pending};
     use http_body_util::StreamBody;
-    use psdb::protocol::Operation;
-    use psdb::{Error, wire};
+    use psdb::Error;
+    use psdb::internal::protocol::Operation;
+    use psdb::internal::wire;
 
     use super::*;
     use crate::web::body::BodyBudget;

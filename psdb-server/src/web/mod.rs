@@ -62,7 +62,7 @@ pub(crate) struct OriginCheck {
     pub(crate) tls_check: TlsCheck,
     pub(crate) access: Arc<Access>,
     /// The hash of the secret of `psdb console`, which takes the place of users.
-    pub(crate) secret: Option<psdb::protocol::TokenHash>,
+    pub(crate) secret: Option<psdb::internal::protocol::TokenHash>,
 }
 
 /// Answers the HTTP requests of a port.

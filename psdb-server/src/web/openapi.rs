@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use psdb::protocol::Operation;
+use psdb::internal::protocol::Operation;
 use serde_json::{Map, Value, json};
 
 use super::routes::{BodyContent, HttpRoute, ROUTES};

@@ -22,8 +22,8 @@ use http_body::{Body as _, Frame};
 use http_body_util::StreamBody;
 use percent_encoding::percent_decode_str;
 use prost::Message as _;
+use psdb::internal::protocol::Operation;
 use psdb::proto::v1;
-use psdb::protocol::Operation;
 use tonic::Status;
 
 use super::body::{self, Share};
@@ -441,7 +441,7 @@ fn decoded(text: &str) -> Result<String, Status> {
 
 /// The value of `grpc-timeout` for a duration such as `5s`.
 fn timeout(text: &str) -> Result<HeaderValue, Status> {
-    let limit = psdb::duration::parse(text).map_err(|_| {
+    let limit = psdb::internal::duration::parse(text).map_err(|_| {
         HttpRefusal::INVALID
             .status(format!("'timeout' must be a time such as 500ms or 5m, not {}", quoted(text)))
     })?;

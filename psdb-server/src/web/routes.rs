@@ -1,4 +1,4 @@
-//! The routes, each with the method of gRPC that answers it. `psdb::wire::methods` lists them.
+//! The routes, each with the method of gRPC that answers it. `psdb::internal::wire::methods` lists them.
 //!
 //! A name in a path fills the field with that name, also inside the request's `query` or
 //! `pipeline`. If the request has no such field, it fills the field `name`.
@@ -6,9 +6,9 @@
 use std::sync::LazyLock;
 
 use http::Uri;
-use psdb::protocol::Operation;
-use psdb::wire::document::ACCEPTED_BYTES;
-use psdb::wire::methods::{HTTP_ROUTES, operation_of};
+use psdb::internal::protocol::Operation;
+use psdb::internal::wire::document::ACCEPTED_BYTES;
+use psdb::internal::wire::methods::{HTTP_ROUTES, operation_of};
 
 use super::schema::{self, MessageSchema, Method};
 use crate::api::{DOCUMENT_MESSAGE_BYTES, PIPELINE_MESSAGE_BYTES};
@@ -135,7 +135,7 @@ mod tests {
 
     use std::collections::BTreeSet;
 
-    use psdb::wire::methods::METHODS;
+    use psdb::internal::wire::methods::METHODS;
 
     use super::*;
 

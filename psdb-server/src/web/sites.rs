@@ -17,7 +17,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Uri, header};
 use psdb::Error;
 use psdb::access::hash_of_token;
-use psdb::wire::status;
+use psdb::internal::wire::status;
 use tonic::Status;
 
 use super::failure::{HttpRefusal, quoted};

@@ -6,7 +6,7 @@
 use http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use http::{HeaderMap, HeaderValue};
 use psdb::Timestamp;
-use psdb::protocol::Operation;
+use psdb::internal::protocol::Operation;
 use serde::Deserialize;
 use tonic::Status;
 

@@ -3,13 +3,13 @@
 
 use futures_util::Stream;
 use psdb::Outcome;
+use psdb::internal::wire::status::{outcome_of, reason_of};
 use psdb::proto::internal;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::proto::v1::insert_documents_result::Result as Inserted;
-use psdb::wire::status::{outcome_of, reason_of};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::http::HeaderMap;
 use tonic::transport::Channel;
@@ -75,7 +75,7 @@ async fn errors_with_long_texts_reach_clients_that_take_short_headers() {
         assert_short("an insertion", &status);
 
         let hello = internal::HandshakeRequest {
-            protocol: psdb::transport::PROTOCOL,
+            protocol: psdb::internal::transport::PROTOCOL,
             version: "x".into(),
             wanted: long,
             ..Default::default()

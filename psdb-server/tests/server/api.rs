@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use psdb::internal::wire::status::{outcome_of, reason_of};
 use psdb::proto::internal;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::v1;
@@ -11,7 +12,6 @@ use psdb::proto::v1::cluster_service_client::ClusterServiceClient;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::proto::v1::lock_service_client::LockServiceClient;
-use psdb::wire::status::{outcome_of, reason_of};
 use psdb::{Limits, Outcome};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -698,7 +698,8 @@ async fn other_versions_clusters_and_raft_messages_are_refused() {
         wanted: String::new(),
     };
 
-    let answer = clients.handshake(hello(psdb::transport::PROTOCOL)).await.expect("we agree");
+    let answer =
+        clients.handshake(hello(psdb::internal::transport::PROTOCOL)).await.expect("we agree");
     assert_eq!(answer.into_inner().node.map(|node| node.name).as_deref(), Some("w1"));
 
     let status = refused(clients.handshake(hello(77)).await);
@@ -727,7 +728,7 @@ async fn other_versions_clusters_and_raft_messages_are_refused() {
         cluster: Some(1),
         wanted: cluster.peers["w1"].clone(),
         node: Some(internal::Node { name: "x".into(), ..internal::Node::default() }),
-        ..hello(psdb::transport::PROTOCOL)
+        ..hello(psdb::internal::transport::PROTOCOL)
     };
     let mut peers = TransportServiceClient::new(channel(&cluster.peers["w1"]).await);
     let status = refused(peers.handshake(stranger).await);

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Arc;
 
-use psdb::tls::{provider, read_authorities, read_own_certificate};
+use psdb::internal::tls::{provider, read_authorities, read_own_certificate};
 use tempfile::TempDir;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;

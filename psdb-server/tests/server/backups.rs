@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use psdb::access::hash_password;
 use psdb::client::Problem;
-use psdb::protocol::{AccessChange, Right};
+use psdb::internal::protocol::{AccessChange, Right};
 use psdb::{Client, Cluster, Code, Connector, Document, Error};
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use psdb::Database;
 use psdb::client::IndexInfo;
-use psdb::protocol::IndexState;
+use psdb::internal::protocol::IndexState;
 
 use super::support::deadline::eventually;
 use super::support::processes::Processes;

@@ -7,7 +7,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, SystemTime};
 
 use psdb::Connector;
-use psdb::tls::{read_expiry, read_own_certificate};
+use psdb::internal::tls::{read_expiry, read_own_certificate};
 use rcgen::{CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, KeyPair};
 
 use super::metrics::fetch;
@@ -297,7 +297,7 @@ fn the_error_names_the_size_of_an_rsa_key() {
         });
         fs::write(&file, pem::encode(&pem::Pem::new("RSA PRIVATE KEY", key)))
             .expect("it is written");
-        let error = psdb::tls::read_private_key(file.path()).expect_err(said);
+        let error = psdb::internal::tls::read_private_key(file.path()).expect_err(said);
         assert!(error.contains(said), "{error}");
     }
 }

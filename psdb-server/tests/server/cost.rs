@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use psdb::access::{NewToken, hash_password};
-use psdb::protocol::{AccessChange, Right};
+use psdb::internal::protocol::{AccessChange, Right};
 use psdb::{Client, Connector};
 use serde_json::json;
 

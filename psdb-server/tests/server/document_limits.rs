@@ -1,7 +1,7 @@
 //! Proves that real connections carry every document that can be stored: the export of the largest
 //! one, and one that is far over the limit, as release 0.1.1 has stored them.
 
-use psdb::codec::{EncodedDocument, Metadata};
+use psdb::internal::codec::{EncodedDocument, Metadata};
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::{Document, DocumentId, Limits, Timestamp};

@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use psdb::internal::tls::{TlsDialer, config_for_clients, read_authorities, read_own_certificate};
 use psdb::proto::v1::ListDatabasesRequest;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
-use psdb::tls::{TlsDialer, config_for_clients, read_authorities, read_own_certificate};
 use psdb::{Address, ConnectOptions, Connector, Error};
 use tonic::transport::{Channel, Endpoint};
 

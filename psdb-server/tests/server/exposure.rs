@@ -7,9 +7,9 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use psdb::internal::protocol::AccessChange;
 use psdb::proto::internal::ListNodesRequest;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
-use psdb::protocol::AccessChange;
 use psdb::{Connector, Error};
 
 use super::support::certificates::Certificates;

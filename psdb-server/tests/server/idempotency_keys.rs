@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use prost::Message as _;
 use psdb::client::NamedRequest;
+use psdb::internal::protocol::UserKey;
+use psdb::internal::wire::status::outcome_of;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
-use psdb::protocol::UserKey;
-use psdb::wire::status::outcome_of;
 use psdb::{Client, Connector, Outcome};
 use serde_json::json;
 use tonic::Code;

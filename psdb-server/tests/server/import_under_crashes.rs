@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use psdb::codec::EncodedDocument;
+use psdb::internal::codec::EncodedDocument;
 use psdb::{Client, Document, DocumentId, Limits};
 use tokio::sync::watch;
 

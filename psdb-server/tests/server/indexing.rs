@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use psdb::internal::wire::status::{outcome_of, reason_of};
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
-use psdb::wire::status::{outcome_of, reason_of};
 use psdb::{Client, Outcome};
 use tonic::transport::Channel;
 use tonic::{Code, Status};

@@ -11,9 +11,9 @@ use tokio::net::TcpStream;
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes, channel};
 use super::support::users::{Served, call, create_user};
+use psdb::internal::protocol::AccessChange;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
-use psdb::protocol::AccessChange;
 
 /// How long a value may take to change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -17,11 +17,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use psdb::internal::wire::status::outcome_of;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::testing::bank_workload::Bank;
 use psdb::testing::register_workload::Registers;
-use psdb::wire::status::outcome_of;
 use psdb::{Client, Database, Document, Outcome, World};
 use serde_json::{Value, json};
 use tonic::transport::{Channel, Endpoint};

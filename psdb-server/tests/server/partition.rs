@@ -6,14 +6,15 @@
 
 use std::time::{Duration, Instant};
 
-use psdb::codec::frame;
+use psdb::internal::codec::frame;
+use psdb::internal::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
+use psdb::internal::types::GroupId;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
-use psdb::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
-use psdb::{Client, GroupId, ShardId};
+use psdb::{Client, ShardId};
 
 use super::support::deadline::{eventually, in_time};
 use super::support::namespaces::{Cut, Namespaces};

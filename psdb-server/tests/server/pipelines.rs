@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use psdb::internal::protocol::{AccessChange, Right};
+use psdb::internal::wire::status::reason_of;
 use psdb::proto::v1;
 use psdb::proto::v1::group_aggregate::{Count, Function, Neighbour, Percentile, Top};
 use psdb::proto::v1::pipeline_service_client::PipelineServiceClient;
 use psdb::proto::v1::pipeline_step::Step;
 use psdb::proto::v1::transaction_service_client::TransactionServiceClient;
 use psdb::proto::v1::union_step::Source;
-use psdb::protocol::{AccessChange, Right};
 use psdb::query::pipeline::Join;
-use psdb::wire::status::reason_of;
 use psdb::{Client, Connector};
 use serde_json::{Value, json};
 use tonic::transport::Channel;

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use psdb::env::Env;
-use psdb::storage::Identity;
+use psdb::internal::storage::Identity;
 
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes};

@@ -1,10 +1,10 @@
 //! Proves that queries over gRPC can select, group, list values, explain and be strict, with the
 //! same results as queries in Rust.
 
+use psdb::internal::wire::status::reason_of;
 use psdb::proto::v1;
 use psdb::proto::v1::AggregateFunction as Function;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
-use psdb::wire::status::reason_of;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;

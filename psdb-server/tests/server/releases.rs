@@ -1,17 +1,17 @@
 //! Proves that new nodes have all features of their release once they print that they are ready,
 //! and that programs learn the release of each node.
 
+use psdb::internal::protocol::{AccessChange, Hidden};
+use psdb::internal::transport::VERSION;
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_client::ClusterServiceClient;
-use psdb::protocol::{AccessChange, Hidden};
-use psdb::transport::VERSION;
 use psdb::{Client, Error};
 
 use super::support::processes::{Processes, channel};
 
 async fn create_user(client: &Client) -> Result<(), Error> {
     let password = Hidden("a hash".to_owned());
-    let rights = [psdb::protocol::Right::parse("cluster")?].into();
+    let rights = [psdb::internal::protocol::Right::parse("cluster")?].into();
     let user = AccessChange::CreateUser { name: "ada".into(), password, rights };
     client.change_access(user).await
 }

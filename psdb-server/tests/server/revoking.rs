@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use psdb::client::{FeedPlace, Retention};
+use psdb::internal::protocol::{AccessChange, Right};
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::feed_service_client::FeedServiceClient;
 use psdb::proto::v1::lock_service_client::LockServiceClient;
-use psdb::protocol::{AccessChange, Right};
 use psdb::{Client, Connector};
 use serde_json::json;
 

@@ -12,20 +12,18 @@ use bytes::Bytes;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use psdb::access::NewToken;
-use psdb::codec::frame;
-use psdb::proto::internal::transport_service_client::TransportServiceClient;
-use psdb::proto::internal::{self, CallRequest};
-use psdb::proto::v1;
-use psdb::protocol::{
+use psdb::internal::codec::frame;
+use psdb::internal::protocol::{
     AccessChange, AccessRequest, CommitRequest, Condition, ConstraintRequest, DocumentChange, Edit,
     Envelope, FeedRequest, Framed as _, Heartbeat, IndexDefinition, Introduction, LockRequest,
     Lookups, MasterRequest, Query, Reads, Reply, RequestOwner, Returned, Right, ShardRequest,
     Stage, Stamp, Target, TransactionRequest, Wanted, Work, WorkerTraits,
 };
-use psdb::{
-    Address, ClientId, Code, DatabaseId, DocumentId, Epoch, GroupId, LogIndex, NodeId, RequestId,
-    ShardId, Timestamp,
-};
+use psdb::internal::types::{ClientId, DatabaseId, Epoch, GroupId, LogIndex, NodeId, RequestId};
+use psdb::proto::internal::transport_service_client::TransportServiceClient;
+use psdb::proto::internal::{self, CallRequest};
+use psdb::proto::v1;
+use psdb::{Address, Code, DocumentId, ShardId, Timestamp};
 use tonic::transport::Channel;
 
 use super::support::processes::channel;
@@ -504,7 +502,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         wait: Duration::ZERO,
     };
     let (documents, deleted, claims) = Default::default();
-    let batch = psdb::protocol::MigrationBatch {
+    let batch = psdb::internal::protocol::MigrationBatch {
         database,
         turn: 1,
         starts_over: true,
@@ -538,7 +536,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
             ShardRequest::Constraint {
                 database,
                 request: ConstraintRequest::Violators {
-                    rule: psdb::protocol::Definition::Rule {
+                    rule: psdb::internal::protocol::Definition::Rule {
                         name: "r",
                         lambda: &filter(),
                         pending: None,
@@ -559,7 +557,8 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
         (
             ShardRequest::Transit(
-                psdb::protocol::TransitRequest::Unsent { database, most: 1, after: None }.into(),
+                psdb::internal::protocol::TransitRequest::Unsent { database, most: 1, after: None }
+                    .into(),
             ),
             "",
         ),

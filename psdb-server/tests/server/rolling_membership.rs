@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use psdb::client::InsertManyError;
-use psdb::protocol::{WorkerInfo, WorkerStatus};
+use psdb::internal::protocol::{WorkerInfo, WorkerStatus};
 use psdb::{Client, Document};
 use tokio::task::JoinHandle;
 

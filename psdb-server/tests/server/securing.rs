@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use psdb::access::{NewToken, hash_password};
+use psdb::internal::protocol::{AccessChange, Right};
 use psdb::proto::internal::ListNodesRequest;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
-use psdb::protocol::{AccessChange, Right};
 use psdb::{Client, Connector, Error};
 use tokio::task::JoinHandle;
 

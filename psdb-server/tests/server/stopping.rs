@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use psdb::internal::wire::status::reason_of;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::proto::v1::lock_service_client::LockServiceClient;
-use psdb::wire::status::reason_of;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;

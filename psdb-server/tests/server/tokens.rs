@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use psdb::access::{NewToken, hash_password};
+use psdb::internal::protocol::AccessChange;
 use psdb::proto::v1;
 use psdb::proto::v1::access_service_client::AccessServiceClient;
-use psdb::protocol::AccessChange;
 use psdb::{Code, Connector};
 
 use super::support::processes::channel;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream;
+use psdb::internal::protocol::{AccessChange, Right};
 use psdb::proto::v1;
 use psdb::proto::v1::batch_result::Result as Done;
 use psdb::proto::v1::batch_step::Step;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::proto::v1::transaction_service_client::TransactionServiceClient;
-use psdb::protocol::{AccessChange, Right};
 use psdb::{Client, Connector};
 use serde_json::{Value, json};
 use tonic::transport::Channel;

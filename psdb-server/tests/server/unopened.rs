@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use psdb::env::Env;
-use psdb::raft::Offline;
-use psdb::shard::Shard;
-use psdb::{Client, Database, GroupId};
+use psdb::internal::raft::Offline;
+use psdb::internal::shard::Shard;
+use psdb::internal::types::GroupId;
+use psdb::{Client, Database};
 use serde_json::json;
 
 use super::support::deadline::eventually;

@@ -103,7 +103,7 @@ async fn upgrade_at_once(commit: &str) {
 
     // New clients and nodes are refused, and the old program continues with their directories.
     let refused = psdb::connect(&at).await.expect_err("the node is old").to_string();
-    assert!(refused.contains(psdb::transport::VERSION), "{refused}");
+    assert!(refused.contains(psdb::internal::transport::VERSION), "{refused}");
     for name in ["m3", "w3"] {
         cluster.node(name).stop("-TERM").await;
         cluster.node(name).replace_program(BINARY);

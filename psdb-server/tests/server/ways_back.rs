@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use psdb::Client;
-use psdb::protocol::AccessChange;
+use psdb::internal::protocol::AccessChange;
 use serde_json::json;
 
 use super::metrics::fetch;

@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-use crate::env::lock::{Mutex, rank};
+use crate::internal::env::lock::{Mutex, rank};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Error;
-use crate::env::lock::{Mutex, rank};
+use crate::internal::env::lock::{Mutex, rank};
 use tokio::sync::mpsc;
 
 use super::bson::dump::Collection;

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::io::{self, Write};
 
 use crate::Limits;
-use crate::codec::EncodedDocument;
+use crate::internal::codec::EncodedDocument;
 use serde_json::{Map, Value};
 
 use super::csv::{CsvWriter, Formula, Style};

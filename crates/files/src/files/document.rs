@@ -14,7 +14,7 @@
 use super::csv::notes::escaped;
 use super::source::Remarks;
 use super::{extended_json, non_finite};
-use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
+use crate::internal::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::{DocumentId, Error, Limits, Timestamp, Value};
 
 /// A document that is ready to be stored: its id, if it has one, and its other fields. A document

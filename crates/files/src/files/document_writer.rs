@@ -17,7 +17,7 @@ use super::csv::{CsvWriter, Formula, Style, is_json_text};
 #[cfg(feature = "parquet")]
 use super::parquet::{ParquetSurvey, ParquetWriter};
 use super::{FileError, FileFormat};
-use crate::protocol::SkippedDocuments;
+use crate::internal::protocol::SkippedDocuments;
 
 /// How to write documents. Begin with the default, and set fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::Error;
-use crate::types::counted;
+use crate::internal::types::counted;
 
 /// Why an import or an export has failed.
 #[derive(Debug, thiserror::Error)]

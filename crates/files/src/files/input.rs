@@ -24,7 +24,7 @@ use super::room::{ImportRoom, Seekable, SourceCopy};
 use super::source::{self, OpenedSource, Remarks, SourceContent};
 use super::window::ReadWindow;
 use super::workbook::SheetReader;
-use crate::env::lock::{Mutex, rank};
+use crate::internal::env::lock::{Mutex, rank};
 
 /// Where documents come from.
 pub(crate) enum ImportInput {

@@ -52,7 +52,7 @@
 mod atomic_file;
 mod batches;
 mod bson;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
+#[doc(hidden)]
 pub mod columns;
 mod csv;
 mod document;

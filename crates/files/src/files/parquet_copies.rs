@@ -11,11 +11,10 @@ use std::sync::Arc;
 
 use super::room::Seekable;
 use super::spool::{failed, unlimited_file};
-use crate::env::TemporaryFile;
+use crate::internal::env::TemporaryFile;
 
 /// The copies that an import reads in the place of some of its files.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct ParquetCopies {
     file: Option<Arc<TemporaryFile>>,
     /// Each original, and the bytes of its copy.

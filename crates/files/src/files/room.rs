@@ -11,7 +11,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{FileError, ParquetCopies};
 use crate::Error;
-use crate::env::{Env, TemporaryFile};
+use crate::env::Env;
+use crate::internal::env::TemporaryFile;
 
 /// The most memory for the shared strings, styles, names and merged cells of all workbooks.
 pub(super) const WORKBOOK_BYTES: u64 = 512 << 20;
@@ -27,7 +28,6 @@ impl<T: Read + Seek + Send> Seekable for T {}
 
 /// What imports may use together. Clones share it.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct ImportRoom {
     env: Env,
     workbooks: Arc<Semaphore>,

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::document_reader::{DocumentReader, FileRecord};
 use super::spool::{failed, unlimited_env};
-use crate::codec::{EncodedDocument, frames};
-use crate::query::Meter;
-use crate::query::spill::{Records, Sorted, Sorter};
+use crate::internal::codec::{EncodedDocument, frames};
+use crate::internal::query::Meter;
+use crate::internal::query::spill::{Records, Sorted, Sorter};
 use crate::{DocumentId, Error};
 
 /// How many bytes of documents are sorted in memory.

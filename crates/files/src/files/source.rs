@@ -20,7 +20,7 @@ use super::bson::{MAX_DOCUMENT_BYTES, is_document};
 use super::format::FileCompression;
 use super::text::{TextEncoding, as_utf8};
 use super::workbook;
-use crate::env::lock::{Mutex, rank};
+use crate::internal::env::lock::{Mutex, rank};
 
 /// How many times a file may be compressed. A file can be made that decompresses to itself.
 const MAX_COMPRESSIONS: usize = 4;

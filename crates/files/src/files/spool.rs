@@ -4,7 +4,8 @@ use std::io::{self, Read, Write};
 
 use crate::Error;
 use crate::encryption::client_env;
-use crate::env::{Env, SpillLimits, TemporaryFile};
+use crate::env::{Env, SpillLimits};
+use crate::internal::env::TemporaryFile;
 
 pub(super) struct Spool {
     file: TemporaryFile,

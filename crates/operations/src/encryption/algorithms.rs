@@ -10,7 +10,7 @@
 //! **See also:** decision 0050, for why each record has its own key.
 
 use argon2::{Algorithm, Argon2, Params, Version};
-use psdb_core::env::encryption::{Algorithms, Cipher, KeyBytes, Nonce, Salt, Tag};
+use psdb_core::internal::env::encryption::{Algorithms, Cipher, KeyBytes, Nonce, Salt, Tag};
 use ring::aead::{self, AES_256_GCM, Aad, LessSafeKey};
 use ring::hkdf::{HKDF_SHA256, Prk};
 use ring::rand::{SecureRandom as _, SystemRandom};

@@ -3,7 +3,7 @@
 mod algorithms;
 
 use psdb_core::env::Env;
-use psdb_core::env::encryption::Algorithms;
+use psdb_core::internal::env::encryption::Algorithms;
 
 use crate::operations::Documents;
 

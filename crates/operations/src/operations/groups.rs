@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use psdb_core::client::PipelineCursor;
-use psdb_core::protocol::SkippedDocuments;
+use psdb_core::internal::protocol::SkippedDocuments;
 use psdb_core::query::pipeline::{PipelineSpec, SortKey, Step, Summary};
 use psdb_core::query::{Aggregate, Lambda, Parameters};
 use psdb_core::{Result, Value};

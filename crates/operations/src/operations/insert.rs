@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use psdb_core::client::{InsertManyError, Inserted, NamedRequest, Updated};
-use psdb_core::codec::EncodedDocument;
+use psdb_core::internal::codec::EncodedDocument;
 use psdb_core::{Database, Document, DocumentId, Error, Limits, Outcome, Result};
 
 use super::Documents;

@@ -42,15 +42,15 @@ mod write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb_core::client::DocumentFile;
 use psdb_core::client::StaleReads;
+use psdb_core::internal::client::DocumentFile;
 use psdb_core::{Client, Database, Error};
 
 pub use describe::{Description, FieldInfo};
 pub use groups::{GroupOrder, GroupRow, GroupSpec, Groups};
 pub use insert::IdempotencyKey;
 #[doc(inline)]
-pub use psdb_core::protocol::{Effect, LimitClass, Operation, Returned};
+pub use psdb_core::internal::protocol::{Effect, LimitClass, Operation, Returned};
 #[doc(no_inline)]
 pub use psdb_core::query::{QuerySpec, pipeline::PipelineSpec};
 pub use read::{Row, Rows};
@@ -103,14 +103,6 @@ impl Documents {
         Documents { key: Some(key), ..Documents::new(&client, self.database.name()) }
     }
 
-    /// The same documents for the shell or Python, in whose pipelines these names stand for files.
-    /// A pipeline of files or given values then spills to disk, also if the database is in memory.
-    #[doc(hidden)]
-    pub fn with_files<F: DocumentFile + 'static>(self, files: Vec<(String, F)>) -> Documents {
-        let shared = |(name, file)| (name, Arc::new(file) as Arc<dyn DocumentFile>);
-        Documents { files: Some(files.into_iter().map(shared).collect()), ..self }
-    }
-
     /// The database that has them.
     pub fn database(&self) -> &Database {
         &self.database
@@ -121,6 +113,16 @@ impl Documents {
             Reading::Stale(max_age) => Some(self.database.stale_ok(max_age)),
             Reading::Latest | Reading::AtOneMoment => None,
         }
+    }
+}
+
+#[doc(hidden)]
+impl Documents {
+    /// The same documents for the shell or Python, in whose pipelines these names stand for files.
+    /// A pipeline of files or given values then spills to disk, also if the database is in memory.
+    pub fn with_files<F: DocumentFile + 'static>(self, files: Vec<(String, F)>) -> Documents {
+        let shared = |(name, file)| (name, Arc::new(file) as Arc<dyn DocumentFile>);
+        Documents { files: Some(files.into_iter().map(shared).collect()), ..self }
     }
 }
 

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::client::{
-    Count, Cursor, Pipeline, PipelineCursor, ResultPage, Search, SelectedCursor, Stale,
+    Count, Cursor, Pipeline, PipelineCursor, ResultPage, SelectedCursor, Stale,
 };
 use psdb_core::env::Env;
-use psdb_core::protocol::SkippedDocuments;
+use psdb_core::internal::client::Search;
+use psdb_core::internal::protocol::SkippedDocuments;
 use psdb_core::query::pipeline::PipelineSpec;
 use psdb_core::query::{Lambda, Parameters, PlanTree, QuerySpec};
 use psdb_core::{Document, DocumentId, Result, Value};

@@ -1,9 +1,9 @@
 //! Changes of stored documents: of one by its id, of the first that matches, or of all that match.
 
-use psdb_core::client::ManyFields;
 use psdb_core::client::{FindOneAnd, Inserted, Updated, WriteOne};
-use psdb_core::codec::EncodedDocument;
-use psdb_core::protocol::{Returned, SkippedDocuments};
+use psdb_core::internal::client::ManyFields;
+use psdb_core::internal::codec::EncodedDocument;
+use psdb_core::internal::protocol::{Returned, SkippedDocuments};
 use psdb_core::query::{Lambda, Parameters, QuerySpec, lambda};
 use psdb_core::{Document, DocumentId, Limits, Result, Timestamp, Value};
 

@@ -2,8 +2,9 @@
 //! stays a text, and that a mistake names its word and what was expected.
 
 use psdb::Value;
+use psdb::internal::query::Program;
+use psdb::query::Lambda;
 use psdb::query::pipeline::{Function, Join, SortKey, Step, Summary};
-use psdb::query::{Lambda, Program};
 
 use crate::command::{Command, Pipeline};
 use crate::parse;
@@ -126,7 +127,8 @@ fn the_name_of_a_field_stays_a_text() {
 
         let value_in = |json: &str| {
             let limits = psdb::Limits::DEFAULT;
-            let document = psdb::codec::EncodedDocument::from_json(json.as_bytes(), &limits);
+            let document =
+                psdb::internal::codec::EncodedDocument::from_json(json.as_bytes(), &limits);
             program.evaluate(&document.expect("a document")).expect("no exception")
         };
         assert_eq!(value_in(&format!("{{\"a\": {{{written}: 7}}}}")), Value::Int(7), "{name}");

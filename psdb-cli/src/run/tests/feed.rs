@@ -1,7 +1,7 @@
 //! Proves what the commands on the feed answer, that their tokens and plans can be continued, and
 //! that `undo` changes nothing without a yes.
 
-use psdb::protocol::ShardRequest;
+use psdb::internal::protocol::ShardRequest;
 use psdb::{Outcome, Timestamp};
 use serde_json::{Value, json};
 

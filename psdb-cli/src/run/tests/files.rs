@@ -1,7 +1,7 @@
 //! Proves that an import reports exactly the lines that failed, and that an export is complete.
 
 use psdb::Outcome;
-use psdb::protocol::{MasterRequest, ShardRequest};
+use psdb::internal::protocol::{MasterRequest, ShardRequest};
 
 use super::stage::{Stage, unavailable};
 use super::{A, B};

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use psdb::Outcome;
-use psdb::protocol::{IndexState, IndexStatus, ShardRequest, ShardResponse};
+use psdb::internal::protocol::{IndexState, IndexStatus, ShardRequest, ShardResponse};
 
 use super::stage::{Stage, in_turn, unavailable};
 

@@ -3,10 +3,11 @@
 
 use std::sync::mpsc::{Receiver, channel};
 
-use psdb::protocol::{
+use psdb::internal::protocol::{
     MasterRequest, MasterResponse, NodeProblem, ShardInfo, WorkerInfo, WorkerStatus,
 };
-use psdb::{Address, Error, LogIndex, NodeId, Outcome, ShardId, Term};
+use psdb::internal::types::{LogIndex, NodeId, Term};
+use psdb::{Address, Error, Outcome, ShardId};
 
 use super::stage::{Stage, in_turn, run_on, settings, unavailable};
 use crate::connection::ShellConnection;

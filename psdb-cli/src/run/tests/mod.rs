@@ -14,7 +14,7 @@ mod transactions;
 mod writes;
 
 use psdb::Outcome;
-use psdb::protocol::MasterRequest;
+use psdb::internal::protocol::MasterRequest;
 
 use super::Runner;
 use crate::connection::ShellConnection;

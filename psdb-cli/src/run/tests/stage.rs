@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use clap::Parser;
 use psdb::client::ClientOptions;
-use psdb::codec::frame;
-use psdb::protocol::{
+use psdb::internal::codec::frame;
+use psdb::internal::protocol::{
     Envelope, Framed as _, MasterRequest, MasterResponse, Reply, ShardEnvelope, ShardRequest,
     ShardResponse,
 };
-use psdb::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb::{Address, Client, Cluster, Error, Outcome};
 
 use crate::connection::ShellConnection;

@@ -3,13 +3,10 @@
 //! This crate is a part of `psdb-core`, which has its modules under the same names. Depend on that
 //! crate: this one has no API of its own.
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod codec;
 pub mod env;
-#[doc(hidden)]
 pub mod sorted;
 pub mod types;
 
 // The examples name these as `psdb-core` does.
-#[doc(hidden)]
 pub use types::*;

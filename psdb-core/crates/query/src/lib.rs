@@ -6,5 +6,4 @@
 pub mod query;
 
 // The code and its examples name these as `psdb-core` does.
-#[doc(hidden)]
 pub use psdb_core_base::*;

@@ -16,7 +16,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn access(&self) -> Result<AccessRules> {
         self.ask(calls::GetAccess {}).await
     }
@@ -28,7 +27,6 @@ impl Client {
     ///
     /// [`Error::UserNotFound`], [`Error::UserExists`], [`Error::InvalidRequest`];
     /// [`Error::Unavailable`], also if the change is stored and a node has not confirmed it.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn change_access(&self, change: AccessChange) -> Result<()> {
         let takes_away = change.takes_access_away();
         let unconfirmed = self.store_access_change(change).await?;
@@ -47,12 +45,31 @@ impl Client {
         })
     }
 
+    /// Returns the permissions that name a database, each with its user. They remain when the
+    /// database is deleted, and apply to a new one of this name.
+    ///
+    /// A user without the permission `cluster` gets only its own.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::PermissionDenied`] without a permission for the database, [`Error::Unavailable`].
+    pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
+        self.ask(calls::RightsOn { database: database.into() }).await
+    }
+
+    /// What nodes warn of.
+    pub(crate) async fn warnings(&self) -> Result<Vec<NodeProblem>> {
+        self.ask(calls::ListWarnings {}).await
+    }
+}
+
+#[doc(hidden)]
+impl Client {
     /// As [`Client::change_access`], but returns the nodes that have not confirmed the change.
     ///
     /// # Errors
     ///
     /// As [`Client::change_access`], if the change may not be stored.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn store_access_change(&self, change: AccessChange) -> Result<Vec<String>> {
         let request = |request| calls::ChangeAccess { request, change: change.clone() };
         self.scope.check_alone("changing users")?;
@@ -68,7 +85,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn password_salt(&self, user: &str) -> Result<Option<[u8; 16]>> {
         let Some(key) = self.idempotency_key else { return Ok(None) };
         let secret = self.router.page_key(self.router.deadline(self.timeout)).await;
@@ -83,7 +99,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn follow_access(
         &self,
         node: &str,
@@ -94,24 +109,11 @@ impl Client {
         self.ask(calls::FollowAccess { node: node.to_owned(), known, wait, warnings }).await
     }
 
-    /// Returns the permissions that name a database, each with its user. They remain when the
-    /// database is deleted, and apply to a new one of this name.
-    ///
-    /// A user without the permission `cluster` gets only its own.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::PermissionDenied`] without a permission for the database, [`Error::Unavailable`].
-    pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
-        self.ask(calls::RightsOn { database: database.into() }).await
-    }
-
     /// Returns the user of this client with its permissions; `None` without a user.
     ///
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn session(&self) -> Result<Option<(String, Vec<Right>)>> {
         self.ask(calls::GetSession {}).await
     }
@@ -121,14 +123,8 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn database_names(&self) -> Result<Vec<(DatabaseId, String)>> {
         let found = self.ask(calls::ListDatabases {}).await?;
         Ok(found.into_iter().map(|info| (info.id, info.name)).collect())
-    }
-
-    /// What nodes warn of.
-    pub(crate) async fn warnings(&self) -> Result<Vec<NodeProblem>> {
-        self.ask(calls::ListWarnings {}).await
     }
 }

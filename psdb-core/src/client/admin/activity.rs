@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::protocol::{MasterRequest, MasterResponse, Reply, WorkerActivity};
 use crate::types::Result;
 
+#[doc(hidden)]
 impl Client {
     /// Returns what each worker has answered since its start. Workers that do not answer within a
     /// second are left out.
@@ -13,7 +14,6 @@ impl Client {
     /// # Errors
     ///
     /// [`crate::Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn activity(&self) -> Result<Vec<WorkerActivity>> {
         let (workers, request) = (self.workers().await?, MasterRequest::GetActivity);
         let answers = workers.iter().map(|worker| self.ask_about_itself(&worker.address, &request));

@@ -153,21 +153,6 @@ impl CreateIndex {
         CreateIndex { search: Some(search), ..self }
     }
 
-    /// Says that the fields are those of an export, where a name may look like a lambda.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn exported(mut self) -> Self {
-        self.is_exported = true;
-        self
-    }
-
-    /// Gives an unknown outcome to the error of an index that waits for space, since the index
-    /// stays. This is for front ends: Rust programs are promised a plain [`Error::DiskFull`].
-    #[doc(hidden)]
-    pub fn exact_outcome(mut self) -> Self {
-        self.has_exact_outcome = true;
-        self
-    }
-
     async fn run(self) -> Result<IndexInfo> {
         if !self.is_exported {
             check_fields(&self.fields, self.is_unique)?;
@@ -226,6 +211,22 @@ impl CreateIndex {
                 return Err(if self.has_exact_outcome { full.unsettled() } else { full });
             }
         }
+    }
+}
+
+#[doc(hidden)]
+impl CreateIndex {
+    /// Says that the fields are those of an export, where a name may look like a lambda.
+    pub fn exported(mut self) -> Self {
+        self.is_exported = true;
+        self
+    }
+
+    /// Gives an unknown outcome to the error of an index that waits for space, since the index
+    /// stays. This is for front ends: Rust programs are promised a plain [`Error::DiskFull`].
+    pub fn exact_outcome(mut self) -> Self {
+        self.has_exact_outcome = true;
+        self
     }
 }
 

@@ -160,34 +160,6 @@ impl Lock {
         self.acquire_unless(Box::pin(std::future::pending())).await
     }
 
-    /// As [`Lock::acquire`], for a node whose user can lose its permission while it waits.
-    ///
-    /// # Errors
-    ///
-    /// Also the error of `refusal`, if that comes first. The claim is then withdrawn.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn acquire_unless(&self, refusal: BoxFuture<'_, Error>) -> Result<LockGuard> {
-        self.client.scope.check_alone("acquiring a lock")?;
-        validate_lock_name(&self.name)?;
-        self.holder.as_deref().map_or(Ok(()), validate_lock_holder)?;
-        validate_lock_ttl(self.ttl)?;
-        validate_lock_wait(self.wait)?;
-
-        let id = self.client.router.masters_write_id(self.client.idempotency_key);
-        let mut waiting =
-            WaitingClaim { lock: self, id, is_open: self.client.idempotency_key.is_none() };
-        let ended = tokio::select! {
-            biased;
-            refusal = refusal => Err(refusal),
-            answer = self.claim_in_session(&mut waiting.id) => Ok(answer),
-        };
-        if ended.is_err() {
-            waiting.withdrawal().send().await;
-        }
-        waiting.is_open = false;
-        ended.flatten()
-    }
-
     async fn claim_in_session(&self, id: &mut WriteId<'_>) -> Result<LockGuard> {
         match self.claim(id).await {
             // The masters do not know this client's session (any more). They look for the claim
@@ -296,6 +268,36 @@ impl Lock {
         validate_lock_name(&self.name)?;
         let request = |request| calls::ReleaseLock { request, name: self.name.clone(), token };
         self.client.change_lock(request).await
+    }
+}
+
+#[doc(hidden)]
+impl Lock {
+    /// As [`Lock::acquire`], for a node whose user can lose its permission while it waits.
+    ///
+    /// # Errors
+    ///
+    /// Also the error of `refusal`, if that comes first. The claim is then withdrawn.
+    pub async fn acquire_unless(&self, refusal: BoxFuture<'_, Error>) -> Result<LockGuard> {
+        self.client.scope.check_alone("acquiring a lock")?;
+        validate_lock_name(&self.name)?;
+        self.holder.as_deref().map_or(Ok(()), validate_lock_holder)?;
+        validate_lock_ttl(self.ttl)?;
+        validate_lock_wait(self.wait)?;
+
+        let id = self.client.router.masters_write_id(self.client.idempotency_key);
+        let mut waiting =
+            WaitingClaim { lock: self, id, is_open: self.client.idempotency_key.is_none() };
+        let ended = tokio::select! {
+            biased;
+            refusal = refusal => Err(refusal),
+            answer = self.claim_in_session(&mut waiting.id) => Ok(answer),
+        };
+        if ended.is_err() {
+            waiting.withdrawal().send().await;
+        }
+        waiting.is_open = false;
+        ended.flatten()
     }
 }
 

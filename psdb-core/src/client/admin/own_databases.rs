@@ -10,6 +10,7 @@ use crate::protocol::DatabaseInfo;
 use crate::protocol::calls;
 use crate::types::{Error, OwnDatabase, Result};
 
+#[doc(hidden)]
 impl Client {
     /// One of PSDB's own databases, which need not exist yet; nothing is sent.
     pub(crate) fn own_database(&self, own: OwnDatabase<'_>) -> Database {
@@ -55,7 +56,6 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn own_databases(&self) -> Result<Vec<DatabaseInfo>> {
         self.ask(calls::ListOwnDatabases {}).await
     }

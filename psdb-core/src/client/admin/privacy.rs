@@ -19,7 +19,6 @@ pub(crate) type WorkerEncryption = SortedMap<Address, Option<bool>>;
 
 impl Client {
     /// Returns false only if workers say that they are not encrypted, and none says that it is.
-    #[doc(hidden)]
     pub async fn may_be_encrypted(&self) -> bool {
         let Ok(shards) = self.with_timeout(TIMEOUT).shards().await else { return true };
         let answers = self.encryption_of_workers(&shards).await;

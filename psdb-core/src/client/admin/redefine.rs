@@ -68,7 +68,6 @@ impl Database {
     /// # Errors
     ///
     /// [`Error::Duplicates`], [`Error::Violators`], [`Error::Unavailable`].
-    #[doc(hidden)]
     pub async fn recheck_constraint(&self, name: &IndexName) -> Result<()> {
         let doubt = |all: &mut Vec<IndexDefinition>| {
             for known in all.iter_mut().filter(|it| it.name == *name && it.is_unique()) {

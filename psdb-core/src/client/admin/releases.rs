@@ -41,7 +41,6 @@ impl Client {
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn releases(&self) -> Result<BTreeMap<String, Option<String>>> {
         let (masters, workers) = try_join(self.masters(), self.workers()).await?;
         let of_masters = join_all(masters.iter().map(|it| self.release_of(it.node, &it.address)));

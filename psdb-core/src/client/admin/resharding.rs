@@ -82,7 +82,6 @@ impl<T> Database<T> {
     /// # Errors
     ///
     /// As [`Database::reshard`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn await_resharding<'a>(
         &self,
         shards: u32,

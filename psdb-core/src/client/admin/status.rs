@@ -61,8 +61,16 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// Whether there is no problem: every node answers and can write, every group has a leader,
+    /// and every replica has caught up and reaches the others.
+    pub fn is_healthy(&self) -> bool {
+        self.problems.is_empty()
+    }
+}
+
+#[doc(hidden)]
+impl ClusterStatus {
     /// Makes a status of these parts. Programs that display a status need it in their tests.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn new(
         masters: Vec<MasterInfo>,
         workers: Vec<WorkerInfo>,
@@ -78,12 +86,6 @@ impl ClusterStatus {
             disks: Vec::new(),
             backup_age: None,
         }
-    }
-
-    /// Whether there is no problem: every node answers and can write, every group has a leader,
-    /// and every replica has caught up and reaches the others.
-    pub fn is_healthy(&self) -> bool {
-        self.problems.is_empty()
     }
 }
 

@@ -76,13 +76,11 @@ impl FeedPlace {
     }
 
     /// A time that has more digits than milliseconds, all of which are 0.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn start_of(millisecond: Timestamp) -> FeedPlace {
         FeedPlace(Place::StartOf(millisecond))
     }
 
     /// The time that was `age` before `now`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn ago(age: Duration, now: Timestamp) -> FeedPlace {
         FeedPlace(Place::Ago(Timestamp(now.0.saturating_sub(millis(age))), age))
     }

@@ -89,7 +89,6 @@ impl<T> Database<T> {
     /// # Errors
     ///
     /// As [`Database::enable_feed`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn adjust_feed(
         &self,
         age: Option<Duration>,

@@ -117,20 +117,6 @@ impl<V> Pipeline<V> {
         self
     }
 
-    /// Lets `name` stand for a file wherever the pipeline names a database to read.
-    #[doc(hidden)]
-    pub fn with_file(mut self, name: &str, file: Arc<dyn DocumentFile>) -> Self {
-        self.request.files.push((name.to_owned(), file));
-        self
-    }
-
-    /// Lets the steps in the client run and spill in `env` if the database is only in memory.
-    #[doc(hidden)]
-    pub fn with_local_env(mut self, env: Env) -> Self {
-        self.request.local_env = Some(env);
-        self
-    }
-
     /// Adds any step.
     pub fn step(mut self, step: Step) -> Self {
         self.request.spec.steps.push(step);
@@ -275,6 +261,21 @@ impl<V> Pipeline<V> {
     /// As [`Pipeline::explain`], and as for running it.
     pub async fn analyze(self) -> Result<PlanTree> {
         self.request.explain(true).await
+    }
+}
+
+#[doc(hidden)]
+impl<V> Pipeline<V> {
+    /// Lets `name` stand for a file wherever the pipeline names a database to read.
+    pub fn with_file(mut self, name: &str, file: Arc<dyn DocumentFile>) -> Self {
+        self.request.files.push((name.to_owned(), file));
+        self
+    }
+
+    /// Lets the steps in the client run and spill in `env` if the database is only in memory.
+    pub fn with_local_env(mut self, env: Env) -> Self {
+        self.request.local_env = Some(env);
+        self
     }
 }
 

@@ -20,7 +20,6 @@ use crate::query::Lambda;
 use crate::types::Result;
 
 /// Documents that are in no database.
-#[doc(hidden)]
 pub trait DocumentFile: Debug + Send + Sync {
     /// Reads all of them, in batches. A pipeline calls this once for each step that names it.
     fn read(&self) -> ResultStream<Vec<EncodedDocument>>;

@@ -40,7 +40,6 @@ pub struct Find<T> {
 }
 
 /// A query as its [`QuerySpec`] describes it.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 #[must_use = "a query runs when it is awaited"]
 pub enum Search {
     /// It returns documents.
@@ -218,9 +217,9 @@ impl<T: FromDocument> Find<T> {
     }
 }
 
+#[doc(hidden)]
 impl Find<Document> {
     /// The query that `spec` describes, with the database and the staleness of this one.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn described_by(self, spec: QuerySpec) -> Search {
         let find = Find { spec, ..self };
         match find.spec.select {

@@ -79,14 +79,6 @@ impl NamedRequest {
         NamedRequest { retry: true, sent_ago: Some(age), ..self }
     }
 
-    /// Declares that each inserted document has an `_id` made from this key. Such documents can be
-    /// inserted again at any time. If another document has the `_id`, the insertion fails with
-    /// [`Error::DocumentExists`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn with_ids_from_name(self) -> NamedRequest {
-        NamedRequest { names_documents: true, ..self }
-    }
-
     /// The same key, as one of this user.
     pub(crate) fn of_user(self, user: Option<UserKey>) -> NamedRequest {
         NamedRequest { user, ..self }
@@ -156,6 +148,16 @@ impl NamedRequest {
     /// The request id of the key's write number `sequence` to one group.
     pub(crate) fn request(self, sequence: u64, observed: LogIndex) -> RequestId {
         RequestId { client: self.session, sequence, settled_below: 1, observed }
+    }
+}
+
+#[doc(hidden)]
+impl NamedRequest {
+    /// Declares that each inserted document has an `_id` made from this key. Such documents can be
+    /// inserted again at any time. If another document has the `_id`, the insertion fails with
+    /// [`Error::DocumentExists`].
+    pub fn with_ids_from_name(self) -> NamedRequest {
+        NamedRequest { names_documents: true, ..self }
     }
 }
 

@@ -194,8 +194,22 @@ impl Client {
         transaction
     }
 
+    fn begin_within(&self, limit: Duration) -> Transaction {
+        let client = Client { idempotency_key: None, ..self.in_scope(Scope::Plain) };
+        let name = self.idempotency_key.map(|key| Name { key });
+        Transaction::new(
+            client,
+            name,
+            (0, Took::default()),
+            (limit, self.router.deadline(limit)),
+            State::default(),
+        )
+    }
+}
+
+#[doc(hidden)]
+impl Client {
     /// The first attempt of [`Client::transaction`], for a front end that runs the closure itself.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn first_attempt(&self) -> Result<Attempt> {
         match &self.scope {
             Scope::Transaction(outer) if self.idempotency_key.is_none() => {
@@ -209,18 +223,6 @@ impl Client {
                 Ok(Attempt::of(self.begin_within(self.timeout.min(Limits::TRANSACTION_TIME))))
             }
         }
-    }
-
-    fn begin_within(&self, limit: Duration) -> Transaction {
-        let client = Client { idempotency_key: None, ..self.in_scope(Scope::Plain) };
-        let name = self.idempotency_key.map(|key| Name { key });
-        Transaction::new(
-            client,
-            name,
-            (0, Took::default()),
-            (limit, self.router.deadline(limit)),
-            State::default(),
-        )
     }
 }
 
@@ -296,7 +298,6 @@ impl Transaction {
     }
 
     /// About how many bytes of memory it takes now.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn size_bytes(&self) -> usize {
         self.0.state.lock().size_bytes()
     }

@@ -136,7 +136,6 @@ impl Insertion {
 
 impl Database {
     /// The id that a document without one would get now. Each is greater than the one before.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn generate_id(&self) -> DocumentId {
         self.router().env().document_id()
     }

@@ -32,9 +32,11 @@ impl InsertManyError {
             Err(InsertManyError { results, .. }) => Ok(results),
         }
     }
+}
 
+#[doc(hidden)]
+impl InsertManyError {
     /// The end of a call whose documents have these results.
-    #[doc(hidden)]
     pub fn check(results: Vec<Result<Inserted>>) -> Result<Vec<Inserted>, InsertManyError> {
         let errors = || results.iter().filter_map(|result| result.as_ref().err());
         let Some(first) = errors().next() else {

@@ -61,7 +61,6 @@ pub struct DeletedMany {
 }
 
 /// The fields that an update of many documents sets.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum ManyFields<'a> {
     /// The text of an object.
     Json(&'a str),
@@ -127,7 +126,6 @@ impl<T: FromDocument> Database<T> {
     /// # Errors
     ///
     /// As [`Database::update_many`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn update_many_json(
         &self,
         filter: impl Into<Lambda>,
@@ -141,17 +139,33 @@ impl<T: FromDocument> Database<T> {
     /// # Errors
     ///
     /// As [`Database::update_many`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn update_many_computed(&self, filter: Lambda, patch: Lambda) -> Result<UpdatedMany> {
         self.update_many_with(filter, ManyFields::Computed(patch), Vec::new()).await
     }
 
+    /// Deletes every document a lambda matches.
+    ///
+    /// Each document is deleted in a version in which it matched. A document that another client
+    /// changes at the same time is checked again. Not all or nothing.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`] and [`Error::DatabaseNotFound`] before anything is deleted;
+    /// [`Error::PartlyDone`] when something fails after some documents were.
+    pub async fn delete_many(&self, filter: impl Into<Lambda>) -> Result<DeletedMany> {
+        let done =
+            change_many(&self.typed(), filter.into(), Edit::Delete, Arguments::default()).await?;
+        Ok(DeletedMany { matched: done.changed, deleted: done.changed, skipped: done.skipped })
+    }
+}
+
+#[doc(hidden)]
+impl<T: FromDocument> Database<T> {
     /// As [`Database::update_many`]. It also removes the fields at the paths in `unset`.
     ///
     /// # Errors
     ///
     /// As [`Database::update_many`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn update_many_with(
         &self,
         filter: Lambda,
@@ -175,21 +189,6 @@ impl<T: FromDocument> Database<T> {
         let Progress { changed, skipped, .. } =
             change_many(&self.typed(), filter, Edit::Update { fields, unset }, arguments).await?;
         Ok(UpdatedMany { matched: changed, modified: changed, skipped })
-    }
-
-    /// Deletes every document a lambda matches.
-    ///
-    /// Each document is deleted in a version in which it matched. A document that another client
-    /// changes at the same time is checked again. Not all or nothing.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::InvalidQuery`] and [`Error::DatabaseNotFound`] before anything is deleted;
-    /// [`Error::PartlyDone`] when something fails after some documents were.
-    pub async fn delete_many(&self, filter: impl Into<Lambda>) -> Result<DeletedMany> {
-        let done =
-            change_many(&self.typed(), filter.into(), Edit::Delete, Arguments::default()).await?;
-        Ok(DeletedMany { matched: done.changed, deleted: done.changed, skipped: done.skipped })
     }
 }
 

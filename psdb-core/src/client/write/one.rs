@@ -152,7 +152,6 @@ impl<T> WriteOne<T> {
     }
 
     /// As [`WriteOne::upsert`], but fails with [`Error::DocumentExists`] if the id is taken.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn if_missing(mut self) -> Self {
         self.required.is_missing = true;
         self.upsert()

@@ -22,7 +22,6 @@ const READS_AT_ONCE: usize = 64;
 
 /// Says which unique values a new document takes.
 #[derive(Clone)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct UniqueValues(Arc<[UniqueKey]>);
 
 impl UniqueValues {
@@ -37,13 +36,13 @@ impl UniqueValues {
     }
 }
 
+#[doc(hidden)]
 impl Database {
     /// The unique values of new documents; `None` if they may depend on their metadata.
     ///
     /// # Errors
     ///
     /// As [`Database::get`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     #[inline(never)]
     pub fn unique_values(&self) -> BoxFuture<'_, Result<Option<UniqueValues>>> {
         Box::pin(async move {
@@ -61,7 +60,6 @@ impl Database {
     /// # Errors
     ///
     /// As [`Database::get`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     #[inline(never)]
     pub fn independent_runs<'a>(
         &'a self,

@@ -417,19 +417,6 @@ impl LogHome {
         Ok(closed?)
     }
 
-    /// Tests that the log can be written and synced within `timeout`, and returns the problem if
-    /// not. After a failed write the replicas that have peers stop.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn check_storage(&self, timeout: Duration) -> Option<Finding> {
-        let cause = match self.env.timeout(timeout, self.wal.probe()).await {
-            Ok(Ok(())) => return None,
-            // The first error has the cause.
-            Ok(Err(error)) => self.wal.failed().now_or_never().unwrap_or(error).to_string(),
-            Err(_elapsed) => format!("a sync takes more than {} ms", timeout.as_millis()),
-        };
-        Some(Symptom::Storage.finding(format!("({cause})")))
-    }
-
     /// Returns whether the disk is so full that only deletions are allowed.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.wal.room().is_nearly_full()
@@ -500,6 +487,21 @@ impl LogHome {
             internal_error(group, "its replica has already run since the directory was opened")
         })?;
         Ok(StartingLog { home: self.clone(), group, log: Some(log) })
+    }
+}
+
+#[doc(hidden)]
+impl LogHome {
+    /// Tests that the log can be written and synced within `timeout`, and returns the problem if
+    /// not. After a failed write the replicas that have peers stop.
+    pub async fn check_storage(&self, timeout: Duration) -> Option<Finding> {
+        let cause = match self.env.timeout(timeout, self.wal.probe()).await {
+            Ok(Ok(())) => return None,
+            // The first error has the cause.
+            Ok(Err(error)) => self.wal.failed().now_or_never().unwrap_or(error).to_string(),
+            Err(_elapsed) => format!("a sync takes more than {} ms", timeout.as_millis()),
+        };
+        Some(Symptom::Storage.finding(format!("({cause})")))
     }
 }
 

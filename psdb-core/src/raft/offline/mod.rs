@@ -113,7 +113,6 @@ impl Offline {
     }
 
     /// Returns the environment that holds the directory.
-    #[doc(hidden)]
     pub fn env(&self) -> &Env {
         &self.env
     }
@@ -221,7 +220,6 @@ impl Offline {
     /// # Errors
     ///
     /// [`Error::Storage`]; [`Error::Corrupt`] when too little can be read.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn plan_mended_log(
         &self,
         first: &BTreeMap<GroupId, Bytes>,

@@ -25,7 +25,6 @@ use crate::storage::Snapshot;
 use crate::types::{DatabaseId, DocumentId, LogIndex, ShardId, Timestamp};
 
 /// A committed transaction of which a shard has lost its part, or may have lost it.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PartialTransaction {

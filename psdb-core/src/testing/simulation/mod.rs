@@ -24,7 +24,6 @@ use std::fmt::{self, Debug};
 use std::future::Future;
 use std::panic::Location;
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use processes::SeedRuns;
 
 use crate::world::{FaultClass, World};
@@ -105,7 +104,6 @@ where
 /// In the process of a single seed this does not return, and nothing before it may depend on the
 /// results of another call.
 #[track_caller]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn each_seed<T, F>(seeds: impl IntoIterator<Item = u64>, test: T) -> SeedRuns
 where
     T: FnOnce(World) -> F,
@@ -123,7 +121,6 @@ where
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct SeedRun {
     /// The seed.
     pub seed: u64,

@@ -45,9 +45,9 @@ pub struct FeedFigures {
     pub age: Duration,
 }
 
+#[doc(hidden)]
 impl Worker {
     /// The feeds on the shards that this worker leads.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn feeds(&self) -> Vec<FeedFigures> {
         let now = self.core.env.now();
         let mut all = Vec::new();

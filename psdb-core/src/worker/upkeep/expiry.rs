@@ -96,9 +96,9 @@ pub struct ExpiryFigures {
     pub backlog: u64,
 }
 
+#[doc(hidden)]
 impl Worker {
     /// Expiry on the shards that this worker leads.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn expiry(&self) -> ExpiryFigures {
         let expiry = &self.core.expiry;
         ExpiryFigures {

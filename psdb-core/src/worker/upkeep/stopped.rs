@@ -18,7 +18,6 @@ use crate::storage::{Identity, RecoveredStream, check_not_discarded, write_note}
 use crate::types::{Address, Error, GroupId, Result, ShardId, Timestamp};
 
 /// The directory of a worker that does not run. It is locked until this is dropped.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct StoppedWorker {
     offline: Offline,
     path: PathBuf,
@@ -29,7 +28,6 @@ pub struct StoppedWorker {
 }
 
 /// A replica in the directory of a [`StoppedWorker`].
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StoppedReplica {

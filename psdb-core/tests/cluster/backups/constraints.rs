@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use psdb_core::client::Expiry;
-use psdb_core::codec::frame;
 use psdb_core::env::SimDisk;
-use psdb_core::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Reply};
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Reply};
+use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Error};
 use serde_json::json;
 

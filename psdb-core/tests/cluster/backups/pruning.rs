@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use psdb_core::cluster::PruneBackups;
-use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
+use psdb_core::env::{Fault, SimDisk};
+use psdb_core::internal::env::{Disk, OpenMode};
 use psdb_core::{Cluster, Error};
 use serde_json::json;
 use tokio::sync::watch;

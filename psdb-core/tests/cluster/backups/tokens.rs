@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb_core::env::SimDisk;
-use psdb_core::protocol::TokenMark;
+use psdb_core::internal::protocol::TokenMark;
 use psdb_core::{Cluster, Timestamp};
 
 use super::{backup, restore};

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::client::Problem;
-use psdb_core::env::{Disk as _, SimDisk};
-use psdb_core::protocol::{MasterRequest, MasterResponse};
-use psdb_core::transport::Service;
-use psdb_core::transport::leader_caller::LeaderCaller;
-use psdb_core::{Address, Client, ClientId, Cluster, Error, GroupId, LogIndex, RequestId};
+use psdb_core::env::SimDisk;
+use psdb_core::internal::env::Disk as _;
+use psdb_core::internal::protocol::{MasterRequest, MasterResponse};
+use psdb_core::internal::transport::Service;
+use psdb_core::internal::transport::leader_caller::LeaderCaller;
+use psdb_core::internal::types::{ClientId, GroupId, LogIndex, RequestId};
+use psdb_core::{Address, Client, Cluster, Error};
 use serde_json::json;
 
 use super::{DIRECTORY, backup, content, files, restore, small};
@@ -33,7 +35,9 @@ async fn interrupt_restore(client: &Client, disk: &SimDisk) {
     let broken = disk.backup();
     for path in files(disk).iter().filter(|path| path.to_string_lossy().contains("documents-")) {
         broken.remove(path).expect("removes");
-        broken.open(path, psdb_core::env::OpenMode::Create).expect("creates an empty one");
+        broken
+            .open(path, psdb_core::internal::env::OpenMode::Create)
+            .expect("creates an empty one");
     }
     let failed = client.restore_from(DIRECTORY).on_disk(Arc::new(broken)).await;
     let Err(Error::Corrupt { reason, .. }) = failed else { panic!("{failed:?}") };

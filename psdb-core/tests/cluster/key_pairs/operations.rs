@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use psdb_core::client::{Expiry, Retention, Transaction};
-use psdb_core::protocol::{AccessChange, Hidden, Right};
+use psdb_core::internal::protocol::{AccessChange, Hidden, Right};
 use psdb_core::query::lambda;
 use psdb_core::{Client, Database, DocumentId, Result};
 use serde_json::json;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use psdb_core::env::{Disk, DiskStats, File, OpenMode, SimDisk, Space};
+use psdb_core::env::SimDisk;
+use psdb_core::internal::env::{Disk, DiskStats, File, OpenMode, Space};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);

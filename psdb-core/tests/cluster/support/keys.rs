@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use algorithms::Standard;
 use psdb_core::EncryptionKey;
-use psdb_core::env::encryption::{Algorithms, Cipher, KeyBytes, Nonce, Salt, Tag};
+use psdb_core::internal::env::encryption::{Algorithms, Cipher, KeyBytes, Nonce, Salt, Tag};
 use ring::digest::{SHA256, digest};
 
 thread_local! {

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use psdb_core::codec::frame;
-use psdb_core::protocol::{Framed as _, MasterRequest, Ownable as _, ShardEnvelope};
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::{Framed as _, MasterRequest, Ownable as _, ShardEnvelope};
+use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster};
 use tokio::sync::Notify;
 

@@ -11,7 +11,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::{join, maybe_done};
 use psdb_core::Client;
 use psdb_core::client::{Backup, Restore};
-use psdb_core::env::{Disk as _, SimDisk};
+use psdb_core::env::SimDisk;
+use psdb_core::internal::env::Disk as _;
 use psdb_core::testing::bank_workload::Bank;
 
 use super::stage::{Stage, embedded};

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all, join5};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::SimDisk;
-use psdb_core::raft::RaftConfig;
+use psdb_core::internal::raft::RaftConfig;
 use psdb_core::testing::serializability::End;
 use psdb_core::world::FaultClass;
 use psdb_core::{Address, Client, Cluster, Error, Outcome, Result, World};

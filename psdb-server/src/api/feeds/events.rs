@@ -13,8 +13,8 @@ use futures_util::stream::{iter, unfold};
 use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use psdb::client::{Event, EventKind, Feed, FeedBatch, History};
+use psdb::internal::wire::document::{from_found, from_skipped};
 use psdb::proto::v1;
-use psdb::wire::document::{from_found, from_skipped};
 use psdb::{Error, Result};
 
 use crate::api::failed;

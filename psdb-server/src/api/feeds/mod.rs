@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use psdb::client::{FeedPlace, Retention, Watch};
+use psdb::internal::protocol::Operation;
+use psdb::internal::wire::methods::Target;
 use psdb::proto::v1;
 use psdb::proto::v1::feed_service_server::FeedService;
-use psdb::protocol::Operation;
-use psdb::wire::methods::Target;
 use psdb::{Address, Client, DocumentId, Error, Outcome};
 use tonic::{Request, Response, Status};
 
@@ -239,7 +239,8 @@ fn deadline_exceeded(after: Duration) -> impl Future<Output = Error> {
 /// Reads the time or the token in a field of a request. They share the field, because a node that
 /// knows no tokens would ignore a new one, and undo too much.
 fn place_in(field: &str, text: &str, client: &Client) -> Result<FeedPlace, Status> {
-    psdb::duration::parse_place(text, client.now()).map_err(|error| failed_in(&error, field))
+    psdb::internal::duration::parse_place(text, client.now())
+        .map_err(|error| failed_in(&error, field))
 }
 
 fn refused(field: &str, reason: &str) -> Status {

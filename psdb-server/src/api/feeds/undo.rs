@@ -1,8 +1,8 @@
 //! Reads the request for an undo, and encodes its report.
 
 use psdb::client::{EventKind, Undo, UndoAction, UndoReport};
+use psdb::internal::wire::status;
 use psdb::proto::v1;
-use psdb::wire::status;
 use psdb::{Client, DocumentId};
 use tonic::Status;
 

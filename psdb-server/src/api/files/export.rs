@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use psdb::files::{Export, ExportOptions, FileError, FileFormat};
+use psdb::internal::protocol::SkippedDocuments;
+use psdb::internal::wire::document::from_skipped;
+use psdb::internal::wire::methods::Targeted as _;
 use psdb::operations::{Documents, QuerySpec};
 use psdb::proto::v1;
-use psdb::protocol::SkippedDocuments;
-use psdb::wire::document::from_skipped;
-use psdb::wire::methods::Targeted as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tonic::{Request, Status};

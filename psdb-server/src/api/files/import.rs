@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use psdb::Error;
-use psdb::env::Instant;
 use psdb::files::{
     FieldTypes, FileError, FileFormat, Import, ImportError, ImportEvent, ImportOptions,
     ImportSummary,
 };
+use psdb::internal::env::Instant;
+use psdb::internal::wire::failed_documents::FailedDocuments;
+use psdb::internal::wire::methods::Targeted as _;
+use psdb::internal::wire::{document, status};
 use psdb::operations::Operation;
 use psdb::proto::v1;
-use psdb::wire::failed_documents::FailedDocuments;
-use psdb::wire::methods::Targeted as _;
-use psdb::wire::{document, status};
 use tokio::sync::mpsc;
 use tonic::{Request, Status, Streaming};
 

@@ -2,7 +2,7 @@
 //!
 //! **See also:** the core's simulated clusters, which have faults.
 
-use psdb::protocol::IndexState;
+use psdb::internal::protocol::IndexState;
 use psdb::{Client, Document, Error};
 use serde_json::json;
 

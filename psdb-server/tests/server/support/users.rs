@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use futures_util::stream;
 use psdb::Client;
 use psdb::access::{NewToken, hash_password};
-use psdb::protocol::{AccessChange, Right};
+use psdb::internal::protocol::{AccessChange, Right};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Request, Status};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use psdb::protocol::{AccessChange, Right};
+use psdb::internal::protocol::{AccessChange, Right};
 use tokio::io::AsyncWriteExt as _;
 use tower::ServiceExt as _;
 

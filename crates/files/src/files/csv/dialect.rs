@@ -19,8 +19,8 @@ use super::options::{CsvOptions, Header, Mark};
 use super::range::CellRange;
 use super::rows::{CsvCell, CsvRow, CsvRowReader, Syntax};
 use super::values::{Marks, NullWords};
-use crate::codec::RESERVED_FIELDS;
 use crate::files::window::ReadWindow;
+use crate::internal::codec::RESERVED_FIELDS;
 
 /// The delimiters that are detected. Of two equally good ones the first is taken.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];

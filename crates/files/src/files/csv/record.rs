@@ -7,9 +7,9 @@ use super::notes::{NoteTopic, Notes, escaped, shown};
 use super::rows::{CsvCell, CsvRow};
 use super::values::{NullWords, Spelling, asked_boolean};
 use super::{Column, ColumnType, CsvTable, Rules, writer};
-use crate::codec::EncodedDocument;
 use crate::files::document::id_note;
 use crate::files::document_reader::invalid;
+use crate::internal::codec::EncodedDocument;
 use crate::{Error, Limits};
 
 /// Makes a document from a row. `json` is room for its text.

@@ -25,7 +25,7 @@ async fn csv_is_surveyed_and_written_and_comes_back() {
     let mut progress = Vec::new();
     let export = Export::of(&numbers).on_progress(|step| progress.push(step));
     // A program can run it in a task.
-    let running: psdb_core::transport::BoxFuture<'_, _> = Box::pin(export.to_path(&path));
+    let running: psdb_core::internal::transport::BoxFuture<'_, _> = Box::pin(export.to_path(&path));
     assert_eq!(running.await.expect("is written").written, 1_200);
     assert_eq!(progress, [ExportProgress::Surveyed(1_000), ExportProgress::Written(1_000)]);
 

@@ -6,9 +6,9 @@ use crate::files::{ColumnType, FileFormat, Header, Mark};
 /// A value, or a text that says what is wrong with it.
 type Parsed<T> = Result<T, String>;
 
+#[doc(hidden)]
 impl ImportOptions {
     /// Sets the option that the shell calls `name`. It calls `value` if the option has one.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn set(&mut self, name: &str, value: &mut dyn FnMut() -> Parsed<String>) -> Parsed<()> {
         const HEADER: &str = "--header-line' or '--no-header";
         let csv = &mut self.csv;
@@ -64,9 +64,9 @@ impl ImportOptions {
     }
 }
 
+#[doc(hidden)]
 impl FileFormat {
     /// Reads the value of `--format`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn of_option(value: &str) -> Parsed<FileFormat> {
         FileFormat::named(value).ok_or_else(|| {
             format!("'--format' is ndjson, json, csv, tsv, parquet, xlsx or bson, not '{value}'")

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::codec::{EncodedDocument, ValueRef};
 use crate::files::document::ImportedDocument;
+use crate::internal::codec::{EncodedDocument, ValueRef};
 
 /// The names of the types, in the order in which they are listed.
 const TYPES: [&str; 7] = ["text", "integer", "number", "boolean", "null", "array", "object"];

@@ -11,9 +11,9 @@ use std::time::Duration;
 use super::ImportEvent;
 use super::report::ImportTally;
 use crate::Client;
-use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::files::batches::DocumentBatch;
 use crate::files::csv::notes::shown;
+use crate::internal::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::operations::{Documents, QuerySpec, Row};
 
 /// How many documents are looked at: of the database, and of each file in each batch.

@@ -181,19 +181,6 @@ impl<'a> Import<'a> {
         Import { stop: StopSignal::when(signal), ..self }
     }
 
-    /// Refuses a source that names databases or has indexes. A node needs this, because it imports
-    /// with its own permissions.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn only_documents(self) -> Import<'a> {
-        Import { only_documents: true, ..self }
-    }
-
-    /// Shares memory and disk with the other imports of a node.
-    #[doc(hidden)]
-    pub fn within(self, room: ImportRoom) -> Import<'a> {
-        Import { room, ..self }
-    }
-
     /// Stores the documents in `database`, which must exist. A dump of MongoDB that names its
     /// collections needs none: each becomes a database, with its indexes.
     ///
@@ -265,6 +252,20 @@ impl<'a> Import<'a> {
         let ended = work.await;
         report.summary.fields = survey.fields();
         report.end(ended, options)
+    }
+}
+
+#[doc(hidden)]
+impl<'a> Import<'a> {
+    /// Refuses a source that names databases or has indexes. A node needs this, because it imports
+    /// with its own permissions.
+    pub fn only_documents(self) -> Import<'a> {
+        Import { only_documents: true, ..self }
+    }
+
+    /// Shares memory and disk with the other imports of a node.
+    pub fn within(self, room: ImportRoom) -> Import<'a> {
+        Import { room, ..self }
     }
 }
 

@@ -10,12 +10,12 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use super::report::ImportTally;
 use super::{ImportEvent, ImportOptions, Reader, Source};
 use crate::client::{DocumentFile, ResultStream};
-use crate::codec::EncodedDocument;
-use crate::codec::document::Builder;
 use crate::files::document::ImportedDocument;
 use crate::files::room::ImportRoom;
 use crate::files::source::Remarks;
 use crate::files::{FileError, FileFormat};
+use crate::internal::codec::EncodedDocument;
+use crate::internal::codec::document::Builder;
 use crate::{Error, Result};
 
 /// How many bytes of a pipe decide whether it has CSV.
@@ -26,7 +26,6 @@ const MAGIC: [&[u8]; 5] =
 
 /// One or more files, or standard input, which a pipeline reads in place of a database.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct PipelineFile {
     /// What the pipeline calls it.
     name: String,

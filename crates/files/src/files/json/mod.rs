@@ -25,7 +25,7 @@ use super::document_reader::{FileRecord, MAX_LINE_BYTES, invalid, too_large};
 use super::source::Remarks;
 use super::window::ReadWindow;
 use crate::Error;
-use crate::codec::ValueRef;
+use crate::internal::codec::ValueRef;
 use path::ArraySearch;
 
 /// How far to look for the end of a line that seems to be cut off.

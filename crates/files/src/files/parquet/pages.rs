@@ -14,8 +14,8 @@ use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{ChunkReader, Length, SerializedPageReader};
 
 use super::{damaged, refusal, wrong};
-use crate::env::lock::{Mutex, rank};
 use crate::files::room::Seekable;
+use crate::internal::env::lock::{Mutex, rank};
 
 /// A file that all columns read, each at its own position.
 pub(super) struct SharedFile {

@@ -10,7 +10,6 @@ use std::ops::ControlFlow;
 use super::amounts::TextAmounts;
 use super::sheet::{Sheet, SheetCell, SheetRow};
 use super::{dates, refusal};
-use crate::codec::EncodedDocument;
 use crate::files::csv::header::{SAMPLE_ROWS, SampleRow, find_start};
 use crate::files::csv::names::{column_names, joined};
 use crate::files::csv::notes::{NoteTopic, Notes, escaped, shown};
@@ -19,6 +18,7 @@ use crate::files::csv::{ColumnType, CsvOptions, Header, given_types, total_note}
 use crate::files::document::id_note;
 use crate::files::document_reader::{invalid, too_large};
 use crate::files::source::Remarks;
+use crate::internal::codec::EncodedDocument;
 use crate::{Error, Value};
 
 /// How many columns, and how many characters of a cell, are looked at to find the header.

@@ -21,10 +21,11 @@
 //! **Not supported:** resistance against collisions that are constructed on purpose. It would need
 //! a keyed hash.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 const K: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The hash of one stored document.
-#[doc(hidden)]
 pub fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = Hasher::default();
     hasher.bytes(bytes);
@@ -32,7 +33,6 @@ pub fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// Hashes a sequence of numbers and byte strings.
-#[doc(hidden)]
 pub struct Hasher(u64);
 
 impl Default for Hasher {

@@ -45,7 +45,6 @@ pub const MANY: u8 = 0xff;
 pub const ELEMENTS: usize = 1_000;
 
 /// The value that an index stores for an entry: the length of the document's id.
-#[doc(hidden)]
 pub fn id_length(id: &[u8]) -> [u8; 2] {
     u16::try_from(id.len()).unwrap_or(u16::MAX).to_le_bytes()
 }
@@ -53,7 +52,6 @@ pub fn id_length(id: &[u8]) -> [u8; 2] {
 /// The id at the end of an entry. `length` is the value that is stored for the entry. `None` if the
 /// length is damaged.
 #[inline]
-#[doc(hidden)]
 pub fn id_in<'e>(entry: &'e [u8], length: &[u8]) -> Option<&'e str> {
     let length = usize::from(u16::from_le_bytes(length.try_into().ok()?));
     std::str::from_utf8(&entry[entry.len().checked_sub(length)?..]).ok()
@@ -74,7 +72,6 @@ pub struct IndexedFields {
 /// Computes an indexed value of a document. It returns an object whose only field has the value,
 /// or `None` if the value is missing.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Compute(pub Arc<Function>);
 
 type Function = dyn Fn(ObjectRef<'_>) -> Option<EncodedDocument> + Send + Sync + RefUnwindSafe;
@@ -104,20 +101,17 @@ impl IndexedFields {
     }
 
     /// Compiles the paths that are lambdas. Without this their values are missing.
-    #[doc(hidden)]
     pub fn with_lambdas(mut self, compile: impl Fn(&str) -> Compute) -> IndexedFields {
         self.lambdas = self.paths.iter().map(|path| path.lambda().map(&compile)).collect();
         self
     }
 
     /// One field, whose indexed value is what `compute` makes of a document.
-    #[doc(hidden)]
     pub fn computed(field: &str, compute: Compute) -> IndexedFields {
         IndexedFields { lambdas: [Some(compute)].into(), ..IndexedFields::new([field]) }
     }
 
     /// The field that has the ids. Their keys are never cut.
-    #[doc(hidden)]
     pub fn of_ids(field: &str) -> IndexedFields {
         IndexedFields { cut: usize::MAX / 2, ..IndexedFields::new([field]) }
     }
@@ -142,7 +136,6 @@ impl IndexedFields {
 
     /// The entries of a document in ascending order. The flag is true if one of the entry's keys
     /// was cut.
-    #[doc(hidden)]
     pub fn entries_and_cuts(&self, id: &str, document: ObjectRef<'_>) -> Vec<(Bytes, bool)> {
         let mut entries = Vec::new();
         self.visit_entries(id, document, &mut Vec::with_capacity(64), |entry, is_cut| {
@@ -152,7 +145,6 @@ impl IndexedFields {
     }
 
     /// Whether two versions of a document certainly have the same entries, without computing them.
-    #[doc(hidden)]
     pub fn are_unchanged(&self, old: ObjectRef<'_>, new: ObjectRef<'_>) -> bool {
         let is_unchanged =
             |(path, place)| match [old, new].map(|document| value_near(document, path, place)) {
@@ -164,7 +156,6 @@ impl IndexedFields {
     }
 
     /// The whole value of each field; `None` if one is missing.
-    #[doc(hidden)]
     pub fn values(&self, document: ObjectRef<'_>) -> Option<Vec<Value>> {
         let value = |((path, place), lambda): ((_, _), &Option<Compute>)| match lambda {
             None => Some(value_near(document, path, place)?.to_value()),
@@ -175,7 +166,6 @@ impl IndexedFields {
 
     /// Loads the indexed fields of some documents into the processor's cache, and their first
     /// fields; see [`touch_fields`].
-    #[doc(hidden)]
     pub fn touch<'d, D: Iterator<Item = ObjectRef<'d>>>(&self, documents: impl Fn() -> D) {
         let first = Place::default();
         touch_fields(documents, || self.places.iter().chain([&first]));
@@ -184,7 +174,6 @@ impl IndexedFields {
     /// Calls `visit` for each entry of a document, in ascending order. The flag is true if one of
     /// the entry's keys was cut. `entry` is a buffer that the caller uses again, to save
     /// allocations.
-    #[doc(hidden)]
     pub fn visit_entries(
         &self,
         id: &str,

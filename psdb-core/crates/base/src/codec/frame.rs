@@ -23,20 +23,15 @@ use serde::de::DeserializeOwned;
 
 const HEADER_BYTES: usize = 9;
 /// The version of the frames that this build writes.
-#[doc(hidden)]
 pub const VERSION: u8 = 2;
 /// The version of frames that a group writes only when all its members can read them
 /// (`raft::level`). Older releases refuse such a frame with a clear error.
-#[doc(hidden)]
 pub const GROUP_VERSION: u8 = 3;
 /// The version of a request with options (`protocol::envelope`). It is never stored.
-#[doc(hidden)]
 pub const ENVELOPE_VERSION: u8 = 4;
 /// The version of a frame around an encrypted one (`storage::encrypted_frame`).
-#[doc(hidden)]
 pub const ENCRYPTED_VERSION: u8 = 128;
 /// The highest version of plain stored frames that this build reads.
-#[doc(hidden)]
 pub const NEWEST: u8 = GROUP_VERSION;
 
 /// The most bytes of a decoded payload. bincode reserves the memory for a text before it looks
@@ -87,7 +82,6 @@ fn configuration() -> Configuration {
 }
 
 /// How many values this thread has encoded, and how many it has decoded.
-#[doc(hidden)]
 pub fn passes() -> [u64; 2] {
     [ENCODINGS.get(), DECODINGS.get()]
 }
@@ -102,7 +96,6 @@ pub fn encode<T: Serialize>(value: &T) -> Bytes {
 }
 
 /// Encodes `value` into one frame of `version`.
-#[doc(hidden)]
 pub fn encode_as<T: Serialize>(version: u8, value: &T) -> Bytes {
     let mut bytes = BUFFER.take();
     bytes.clear();
@@ -118,7 +111,6 @@ pub fn encode_as<T: Serialize>(version: u8, value: &T) -> Bytes {
 
 /// As [`encode_as`], for a value that takes about `size_bytes` bytes. A long frame gets its memory
 /// at once. Otherwise it would be copied each time when it grows.
-#[doc(hidden)]
 pub fn encode_sized<T: Serialize>(version: u8, value: &T, size_bytes: usize) -> Bytes {
     if size_bytes <= KEPT_BUFFER_BYTES {
         return encode_as(version, value);
@@ -134,7 +126,6 @@ fn write<T: Serialize>(version: u8, value: &T, bytes: &mut Vec<u8>) {
 }
 
 /// Writes one frame into an empty buffer. `append_payload` gets that buffer.
-#[doc(hidden)]
 pub fn write_with(version: u8, bytes: &mut Vec<u8>, append_payload: impl FnOnce(&mut Vec<u8>)) {
     bytes.extend_from_slice(&[0; HEADER_BYTES - 1]);
     bytes.push(version);
@@ -147,7 +138,6 @@ pub fn write_with(version: u8, bytes: &mut Vec<u8>, append_payload: impl FnOnce(
 }
 
 /// Appends the payload of a frame alone, for bytes that have a checksum around them already.
-#[doc(hidden)]
 pub fn append_bare<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
     ENCODINGS.set(ENCODINGS.get() + 1);
     bincode::serde::encode_into_std_write(value, bytes, configuration())
@@ -155,7 +145,6 @@ pub fn append_bare<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
 }
 
 /// Decodes what [`append_bare`] has written, and returns the bytes after it too.
-#[doc(hidden)]
 pub fn read_bare<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
     DECODINGS.set(DECODINGS.get() + 1);
     let limited = configuration().with_limit::<DECODED_BYTES>();
@@ -173,13 +162,11 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FrameError> {
 }
 
 /// The version in the header of a frame. The rest of the frame is not checked.
-#[doc(hidden)]
 pub fn version_of(bytes: &[u8]) -> Option<u8> {
     bytes.get(HEADER_BYTES - 1).copied()
 }
 
 /// Decodes `bytes`, which must be exactly one frame of `version`.
-#[doc(hidden)]
 pub fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, FrameError> {
     let payload = payload_of(version, bytes)?;
     DECODINGS.set(DECODINGS.get() + 1);
@@ -194,13 +181,11 @@ pub fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, Fr
 }
 
 /// The bytes after the header of a frame, which is not checked.
-#[doc(hidden)]
 pub fn unchecked_payload(bytes: &[u8]) -> &[u8] {
     bytes.get(HEADER_BYTES..).unwrap_or_default()
 }
 
 /// The payload of `bytes`, which must be exactly one frame of `version`.
-#[doc(hidden)]
 pub fn payload_of(version: u8, bytes: &[u8]) -> Result<&[u8], FrameError> {
     verify(bytes)?;
     if bytes[8] != version {
@@ -210,7 +195,6 @@ pub fn payload_of(version: u8, bytes: &[u8]) -> Result<&[u8], FrameError> {
 }
 
 /// Whether `bytes` are one frame of any version, with the right checksum.
-#[doc(hidden)]
 pub fn is_intact(bytes: &[u8]) -> bool {
     verify(bytes).is_ok()
 }
@@ -236,7 +220,6 @@ fn verify(bytes: &[u8]) -> Result<(), FrameError> {
 
 /// Returns an error if this version of PSDB cannot read the frame. Looks only at the frame's
 /// version.
-#[doc(hidden)]
 pub fn check_version(frame: &[u8]) -> Result<(), FrameError> {
     match version_of(frame) {
         Some(version) if !(VERSION..=NEWEST).contains(&version) => {

@@ -76,7 +76,6 @@ pub fn encode_prefix(prefix: &str, out: &mut Vec<u8>) {
 
 /// The first eight bytes of a key or name as a number; missing ones count as zero. If two heads are
 /// different, the keys are in the same order as these numbers.
-#[doc(hidden)]
 pub fn head(key: &[u8]) -> u64 {
     if let Some(head) = key.first_chunk() {
         return u64::from_be_bytes(*head);

@@ -12,7 +12,6 @@
 //! ([`EncodedDocument::from_bytes`], [`frame::decode`]). After that they need no further checks,
 //! and reading them cannot panic.
 
-#[doc(hidden)]
 pub mod digest;
 pub mod document;
 pub mod entry;

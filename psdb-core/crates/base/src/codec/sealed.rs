@@ -38,7 +38,7 @@ impl PageKey {
     ///
     /// ```
     /// # use psdb_core_base as psdb_core;
-    /// use psdb_core::codec::PageKey;
+    /// use psdb_core::internal::codec::PageKey;
     ///
     /// let key = PageKey::new(*b"sixteen secrets!");
     /// let text = key.seal(b"after 41");
@@ -60,7 +60,6 @@ impl PageKey {
     }
 
     /// The keyed hash of `payload`.
-    #[doc(hidden)]
     pub fn tag(&self, payload: &[u8]) -> [u8; TAG_BYTES] {
         SipHasher24::new_with_key(&self.0).hash(payload).as_bytes()
     }

@@ -17,11 +17,9 @@ static SPARE: LazyLock<AtomicUsize> = LazyLock::new(|| AtomicUsize::new(spare_th
 
 /// The cores that work may use.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Cores(Option<&'static AtomicUsize>);
 
 /// The calling thread, and spare threads that are reserved until this is dropped.
-#[doc(hidden)]
 pub struct Threads {
     cores: Cores,
     spare: usize,

@@ -29,7 +29,6 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum OpenMode {
     /// For reading; it must exist.
     Read,
@@ -41,7 +40,6 @@ pub enum OpenMode {
 
 /// Who else can have the lock of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Sharing {
     /// Others that share it too.
     Shared,
@@ -51,7 +49,6 @@ pub enum Sharing {
 
 /// The counters of a disk since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct DiskStats {
     /// Calls of [`File::write_at`].
     pub writes: u64,
@@ -65,7 +62,6 @@ pub struct DiskStats {
 
 /// The size of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Space {
     /// The size of the whole disk, in bytes.
     pub total_bytes: u64,
@@ -76,7 +72,6 @@ pub struct Space {
 impl Space {
     /// The room that stays free for work that must never stop: 256 MiB, or a sixteenth of a small
     /// disk.
-    #[doc(hidden)]
     pub fn reserve_bytes(self) -> u64 {
         (self.total_bytes / 16).min(256 << 20)
     }
@@ -88,7 +83,6 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 /// Files and directories.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Creates a directory and its parents, durably. Does nothing if they exist.
     ///
@@ -167,7 +161,6 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// As for [`Disk::lock`].
-    #[doc(hidden)]
     fn renew_lock(&self, _path: &Path) -> io::Result<Option<Box<dyn Send + Sync>>> {
         Ok(None)
     }
@@ -205,7 +198,6 @@ pub trait Disk: Debug + Send + Sync + 'static {
     }
 
     /// The keys of the encrypted directory that this disk is used for.
-    #[doc(hidden)]
     fn keyring(&self) -> Option<&Arc<Keyring>> {
         None
     }
@@ -215,7 +207,6 @@ pub trait Disk: Debug + Send + Sync + 'static {
 }
 
 /// An open file. Every read and write has an offset; there is no cursor.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait File: Debug + Send + Sync {
     /// Reads up to `buffer.len()` bytes at `offset`, and returns how many. Near the end of the file
     /// there are fewer, and 0 at the end or after it.

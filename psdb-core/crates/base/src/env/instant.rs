@@ -18,7 +18,6 @@ pub use tokio::time::error::Elapsed;
 
 /// A point of monotonic time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Instant(tokio::time::Instant);
 
 impl Instant {
@@ -70,25 +69,21 @@ impl Sub for Instant {
 }
 
 /// Waits for `duration`.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn sleep(duration: Duration) -> Sleep {
     tokio::time::sleep(duration)
 }
 
 /// Waits until `deadline`.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn sleep_until(deadline: Instant) -> Sleep {
     tokio::time::sleep_until(deadline.0)
 }
 
 /// Waits for `future`, but no longer than `duration`.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     tokio::time::timeout(duration, future)
 }
 
 /// Waits for `future`, but not past `deadline`.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn timeout_at<F: Future>(deadline: Instant, future: F) -> Timeout<F> {
     tokio::time::timeout_at(deadline.0, future)
 }

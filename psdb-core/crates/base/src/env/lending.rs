@@ -72,7 +72,6 @@ struct Home(Arc<Borrower>);
 struct Lender;
 
 /// Starts a task that runs on the thread of a caller that wakes it within [`lend_thread`].
-#[doc(hidden)]
 pub fn spawn<F>(future: F) -> Task<F::Output>
 where
     F: Future + Send + 'static,
@@ -82,7 +81,6 @@ where
 }
 
 /// As [`spawn`], for a task without an owner. On a lent thread it begins there.
-#[doc(hidden)]
 pub fn detach(future: impl Future<Output = ()> + Send + 'static) {
     let home = Home::new(Box::pin(future.map(task::pack)));
     let unborrowed = LOAN.with_borrow_mut(|loan| {
@@ -97,7 +95,6 @@ pub fn detach(future: impl Future<Output = ()> + Send + 'static) {
 }
 
 /// Awaits `future`. The borrowing tasks that its first step wakes run on this thread.
-#[doc(hidden)]
 pub async fn lend_thread<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     if let Some(lender) = Lender::begin() {
@@ -112,7 +109,6 @@ pub async fn lend_thread<F: Future>(future: F) -> F::Output {
 }
 
 /// Whether this code runs on a thread that a caller has lent.
-#[doc(hidden)]
 pub fn is_thread_lent() -> bool {
     LOAN.with_borrow(Option::is_some)
 }

@@ -35,34 +35,21 @@
 //! **See also:** `transport` for networks, and `random::seed_thread` for the randomness of the
 //! Raft library.
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod clock;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod descriptors;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod disk;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod fork;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod lock;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod random;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod real_disk;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod sim_disk;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod task;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod virtual_time;
 
 mod cores;
-#[doc(hidden)]
 pub mod encryption;
 mod instant;
-#[doc(hidden)]
 pub mod lending;
-#[doc(hidden)]
 pub mod request;
 mod scratch;
 mod stall_watch;
@@ -71,9 +58,7 @@ mod system;
 mod trace;
 mod uuid;
 mod wait;
-#[doc(hidden)]
 pub mod wake_order;
-#[doc(hidden)]
 pub mod wall_clock;
 mod work;
 
@@ -99,7 +84,6 @@ pub use wait::{Wait, each};
 
 pub use disk::{Disk, DiskStats, File, OpenMode, Sharing, Space};
 pub use instant::{Instant, sleep, sleep_until, timeout, timeout_at};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use instant::{Sleep, Timeout};
 pub use real_disk::RealDisk;
 pub use request::within_request;
@@ -130,7 +114,8 @@ const TRACE_END: usize = 40;
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// use psdb_core::env::{Disk, Env, OpenMode};
+/// use psdb_core::internal::env::{Disk, OpenMode};
+/// use psdb_core::env::Env;
 /// use std::path::Path;
 ///
 /// let env = Env::memory();
@@ -182,26 +167,6 @@ impl Env {
         Env::assemble(Clock::system(), SharedRandom::from_os(), Trace::off(), true)
     }
 
-    /// A simulated environment in which the same `seed` always causes the same run. It records a
-    /// trace of events.
-    ///
-    /// The wall clock starts at 2026-01-01T00:00:00Z and follows tokio's time. So call this
-    /// *inside* a current-thread runtime that was built with `start_paused(true)`. Call
-    /// [`random::seed_thread`] too, because the Raft library has a generator for each thread.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn simulated(seed: u64, disk: SimDisk) -> Env {
-        Env::assemble(Clock::simulated(), SharedRandom::seeded(seed), Trace::on(), true)
-            .with_disk(Arc::new(disk))
-    }
-
-    /// As [`Env::simulated`], with disks in memory. It keeps only the newest lines of its trace, so
-    /// a run may be long.
-    #[doc(hidden)]
-    pub fn simulated_world(seed: u64) -> Env {
-        let trace = Trace::of_newest(TRACE_END);
-        Env::assemble(Clock::simulated(), SharedRandom::seeded(seed), trace, true)
-    }
-
     fn assemble(clock: Clock, random: SharedRandom, trace: Trace, blocks_inline: bool) -> Env {
         let ids = UuidSource::default();
         let spill_limits = SharedLimits::new(blocks_inline);
@@ -217,80 +182,13 @@ impl Env {
         }
     }
 
-    /// The same environment with another disk. In a cluster within one process, each node has a
-    /// disk of its own.
-    ///
-    /// [`Env::idle`] of the new `Env` waits only for its own blocking work, and its wall clock can
-    /// be set separately.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn with_disk(&self, disk: Arc<dyn Disk>) -> Env {
-        let (work, ahead_millis, difference, scratch) = Default::default();
-        Env { disk, work, ahead_millis, difference, scratch, ..self.clone() }
-    }
-
-    /// The same environment, with a disk that [holds](Disk::hold_dir) the directory at `path`.
-    /// This blocks.
-    #[doc(hidden)]
-    pub fn holding(&self, path: &Path) -> io::Result<Env> {
-        let disk = self.disk.hold_dir(path)?.unwrap_or_else(|| self.disk.clone());
-        Ok(Env { disk, ..self.clone() })
-    }
-
-    /// The disk of this `Env`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn disk(&self) -> &Arc<dyn Disk> {
-        &self.disk
-    }
-
-    /// The memory that this process may use, in bytes: that of the machine, or the limit of its
-    /// control group if that is lower. `None` if the system does not provide it, and always in
-    /// [`Env::memory`] and [`Env::simulated`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn memory_bytes(&self) -> Option<u64> {
-        if self.shared.blocks_inline { None } else { system::memory_bytes() }
-    }
-
     /// The time of the wall clock. It may go back when an operator sets it, so do not use it to
     /// order events.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn now(&self) -> Timestamp {
         Timestamp(self.shared.clock.now().0 + self.ahead_millis.load(Ordering::Relaxed))
     }
 
-    /// As [`Env::now`], in the type of the standard library.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn system_time(&self) -> std::time::SystemTime {
-        std::time::UNIX_EPOCH + Duration::from_millis(self.now().as_millis())
-    }
-
-    /// Sets the wall clock of this node ahead of the right time; zero makes it right again. For
-    /// tests.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn set_clock_ahead(&self, by: Duration) {
-        self.ahead_millis.store(by.as_millis() as u64, Ordering::Relaxed);
-    }
-
-    /// How many milliseconds the wall clock of this node is ahead of those of most other nodes;
-    /// below 0 if it is behind. The other nodes report their times.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn clock_ahead_millis(&self) -> i64 {
-        self.difference.millis()
-    }
-
-    /// Sets the value that [`Env::clock_ahead_millis`] returns.
-    #[doc(hidden)]
-    pub fn note_clock(&self, ahead_millis: i64) {
-        self.difference.note(ahead_millis);
-    }
-
-    /// The monotonic clock.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn instant(&self) -> Instant {
-        Instant::now()
-    }
-
     /// Waits for `duration`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn sleep(&self, duration: Duration) {
         sleep(duration).await;
     }
@@ -300,61 +198,12 @@ impl Env {
     /// # Errors
     ///
     /// [`Elapsed`] after `duration`; the future is dropped then.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn timeout<F: Future>(
         &self,
         duration: Duration,
         future: F,
     ) -> Result<F::Output, Elapsed> {
         timeout(duration, future).await
-    }
-
-    /// A random number. All values are equally likely.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn random_u64(&self) -> u64 {
-        self.shared.random.next()
-    }
-
-    /// A random number from 0 to `n - 1`. All of them are equally likely.
-    ///
-    /// # Panics
-    ///
-    /// When `n` is 0, since there is no such number.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn random_below(&self, n: u64) -> u64 {
-        assert!(n > 0, "there is no number below 0");
-        self.shared.random.below(n)
-    }
-
-    /// A random number from 0 (inclusive) to 1 (exclusive).
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn random_unit(&self) -> f64 {
-        self.shared.random.unit()
-    }
-
-    /// A new document id. It is a UUIDv7, and greater than every earlier id of this `Env`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn document_id(&self) -> DocumentId {
-        DocumentId::from(self.shared.ids.next(self.now(), &self.shared.random))
-    }
-
-    /// The 128 bits of a new UUIDv7, from the same source as [`Env::document_id`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn uuid_v7(&self) -> u128 {
-        self.shared.ids.next_bits(self.now(), &self.shared.random)
-    }
-
-    /// Runs blocking work, such as a sync, without blocking the threads of async tasks.
-    ///
-    /// In [`Env::real`] the work runs on tokio's blocking threads, and continues there if the
-    /// returned future is dropped. In memory and in simulation it runs on the calling thread. If
-    /// `work` panics, the caller panics too.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        task::unpack(self.blocking_packed(Box::new(|| task::pack(work()))).await)
     }
 
     /// The body of [`Env::blocking`], which is compiled once for all closures and results.
@@ -378,37 +227,7 @@ impl Env {
         })
     }
 
-    /// Waits until all blocking work of this `Env` and its clones has ended.
-    ///
-    /// Such work continues when its caller is stopped. So call this before another owner gets the
-    /// directory: otherwise old work could still change its files.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub async fn idle(&self) {
-        self.work.ended().await;
-    }
-
-    /// Whether [`Env::blocking`] runs its work on the calling thread. Then the work must not wait
-    /// for other tasks: it would wait forever.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn blocks_inline(&self) -> bool {
-        self.shared.blocks_inline
-    }
-
-    /// The cores that blocking work may use: one in a simulation.
-    #[doc(hidden)]
-    pub fn cores(&self) -> Cores {
-        if self.shared.clock.is_simulated() { Cores::ONE } else { Cores::of_process() }
-    }
-
-    /// Lets other tasks run now and then. A request that is answered without waiting calls this, so
-    /// that a loop of such requests does not keep its thread.
-    #[doc(hidden)]
-    pub fn cooperate() -> impl Future<Output = ()> {
-        tokio::task::coop::consume_budget()
-    }
-
     /// Starts a task. It is aborted when the returned [`Task`] is dropped, unless it is detached.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn spawn<F>(&self, future: F) -> Task<F::Output>
     where
         F: Future + Send + 'static,
@@ -416,10 +235,153 @@ impl Env {
     {
         task::spawn(future)
     }
+}
+
+#[doc(hidden)]
+impl Env {
+    /// A simulated environment in which the same `seed` always causes the same run. It records a
+    /// trace of events.
+    ///
+    /// The wall clock starts at 2026-01-01T00:00:00Z and follows tokio's time. So call this
+    /// *inside* a current-thread runtime that was built with `start_paused(true)`. Call
+    /// [`random::seed_thread`] too, because the Raft library has a generator for each thread.
+    pub fn simulated(seed: u64, disk: SimDisk) -> Env {
+        Env::assemble(Clock::simulated(), SharedRandom::seeded(seed), Trace::on(), true)
+            .with_disk(Arc::new(disk))
+    }
+
+    /// As [`Env::simulated`], with disks in memory. It keeps only the newest lines of its trace, so
+    /// a run may be long.
+    pub fn simulated_world(seed: u64) -> Env {
+        let trace = Trace::of_newest(TRACE_END);
+        Env::assemble(Clock::simulated(), SharedRandom::seeded(seed), trace, true)
+    }
+
+    /// The same environment with another disk. In a cluster within one process, each node has a
+    /// disk of its own.
+    ///
+    /// [`Env::idle`] of the new `Env` waits only for its own blocking work, and its wall clock can
+    /// be set separately.
+    pub fn with_disk(&self, disk: Arc<dyn Disk>) -> Env {
+        let (work, ahead_millis, difference, scratch) = Default::default();
+        Env { disk, work, ahead_millis, difference, scratch, ..self.clone() }
+    }
+
+    /// The same environment, with a disk that [holds](Disk::hold_dir) the directory at `path`.
+    /// This blocks.
+    pub fn holding(&self, path: &Path) -> io::Result<Env> {
+        let disk = self.disk.hold_dir(path)?.unwrap_or_else(|| self.disk.clone());
+        Ok(Env { disk, ..self.clone() })
+    }
+
+    /// The disk of this `Env`.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    /// The memory that this process may use, in bytes: that of the machine, or the limit of its
+    /// control group if that is lower. `None` if the system does not provide it, and always in
+    /// [`Env::memory`] and [`Env::simulated`].
+    pub fn memory_bytes(&self) -> Option<u64> {
+        if self.shared.blocks_inline { None } else { system::memory_bytes() }
+    }
+
+    /// As [`Env::now`], in the type of the standard library.
+    pub fn system_time(&self) -> std::time::SystemTime {
+        std::time::UNIX_EPOCH + Duration::from_millis(self.now().as_millis())
+    }
+
+    /// Sets the wall clock of this node ahead of the right time; zero makes it right again. For
+    /// tests.
+    pub fn set_clock_ahead(&self, by: Duration) {
+        self.ahead_millis.store(by.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// How many milliseconds the wall clock of this node is ahead of those of most other nodes;
+    /// below 0 if it is behind. The other nodes report their times.
+    pub fn clock_ahead_millis(&self) -> i64 {
+        self.difference.millis()
+    }
+
+    /// Sets the value that [`Env::clock_ahead_millis`] returns.
+    pub fn note_clock(&self, ahead_millis: i64) {
+        self.difference.note(ahead_millis);
+    }
+
+    /// The monotonic clock.
+    pub fn instant(&self) -> Instant {
+        Instant::now()
+    }
+
+    /// A random number. All values are equally likely.
+    pub fn random_u64(&self) -> u64 {
+        self.shared.random.next()
+    }
+
+    /// A random number from 0 to `n - 1`. All of them are equally likely.
+    ///
+    /// # Panics
+    ///
+    /// When `n` is 0, since there is no such number.
+    pub fn random_below(&self, n: u64) -> u64 {
+        assert!(n > 0, "there is no number below 0");
+        self.shared.random.below(n)
+    }
+
+    /// A random number from 0 (inclusive) to 1 (exclusive).
+    pub fn random_unit(&self) -> f64 {
+        self.shared.random.unit()
+    }
+
+    /// A new document id. It is a UUIDv7, and greater than every earlier id of this `Env`.
+    pub fn document_id(&self) -> DocumentId {
+        DocumentId::from(self.shared.ids.next(self.now(), &self.shared.random))
+    }
+
+    /// The 128 bits of a new UUIDv7, from the same source as [`Env::document_id`].
+    pub fn uuid_v7(&self) -> u128 {
+        self.shared.ids.next_bits(self.now(), &self.shared.random)
+    }
+
+    /// Runs blocking work, such as a sync, without blocking the threads of async tasks.
+    ///
+    /// In [`Env::real`] the work runs on tokio's blocking threads, and continues there if the
+    /// returned future is dropped. In memory and in simulation it runs on the calling thread. If
+    /// `work` panics, the caller panics too.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        task::unpack(self.blocking_packed(Box::new(|| task::pack(work()))).await)
+    }
+
+    /// Waits until all blocking work of this `Env` and its clones has ended.
+    ///
+    /// Such work continues when its caller is stopped. So call this before another owner gets the
+    /// directory: otherwise old work could still change its files.
+    pub async fn idle(&self) {
+        self.work.ended().await;
+    }
+
+    /// Whether [`Env::blocking`] runs its work on the calling thread. Then the work must not wait
+    /// for other tasks: it would wait forever.
+    pub fn blocks_inline(&self) -> bool {
+        self.shared.blocks_inline
+    }
+
+    /// The cores that blocking work may use: one in a simulation.
+    pub fn cores(&self) -> Cores {
+        if self.shared.clock.is_simulated() { Cores::ONE } else { Cores::of_process() }
+    }
+
+    /// Lets other tasks run now and then. A request that is answered without waiting calls this, so
+    /// that a loop of such requests does not keep its thread.
+    pub fn cooperate() -> impl Future<Output = ()> {
+        tokio::task::coop::consume_budget()
+    }
 
     /// As [`Env::spawn`], but returns `None` and starts nothing if there is no runtime. That can be
     /// so in a `drop`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn try_spawn<F>(&self, future: F) -> Option<Task<F::Output>>
     where
         F: Future + Send + 'static,
@@ -429,19 +391,16 @@ impl Env {
     }
 
     /// Records a line with the simulated time, if tracing is on. Otherwise `line` is not called.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn trace(&self, line: impl FnOnce() -> String) {
         self.shared.trace.record(line);
     }
 
     /// Returns the lines recorded so far, and removes them.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn take_trace(&self) -> Vec<String> {
         self.shared.trace.take()
     }
 
     /// The checksum of all lines since the beginning. Equal runs have equal ones.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn trace_checksum(&self) -> u32 {
         self.shared.trace.checksum()
     }

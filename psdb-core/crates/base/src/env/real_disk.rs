@@ -48,7 +48,6 @@ static CURRENT_DIRECTORY: Directory = Directory::current();
 
 /// The operating system's files.
 #[derive(Debug, Default)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct RealDisk {
     counters: Arc<Counters>,
     /// A panic leaves the list valid, and callers may rely on this type being unwind safe.

@@ -13,14 +13,12 @@ tokio::task_local! {
 }
 
 /// Runs `work` for the request with this number.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub async fn within_request<F: Future>(number: u32, work: F) -> F::Output {
     REQUEST.scope(number, work).await
 }
 
 /// Returns a handle for a query: the number of the present request, or random bits if there is
 /// none, and then the lower half of `random`.
-#[doc(hidden)]
 pub fn query_handle(random: u64) -> u64 {
     match REQUEST.try_with(|number| *number) {
         Ok(number) => (u64::from(number) << 32) | (random & u64::from(u32::MAX)),
@@ -29,7 +27,6 @@ pub fn query_handle(random: u64) -> u64 {
 }
 
 /// The number of the request to which a query's handle belongs, as logs show it.
-#[doc(hidden)]
 pub fn shown(handle: u64) -> String {
     format!("{:08x}", handle >> 32)
 }

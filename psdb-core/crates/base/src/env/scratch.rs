@@ -7,6 +7,8 @@
 //! 1. The files of one node or client together are within [`SpillLimits::disk_bytes`].
 //! 2. They leave twice the reserve of their disk free, so no write is refused because of a query.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,7 +48,6 @@ pub(super) struct Scratch {
 }
 
 /// A file without a name, which only grows.
-#[doc(hidden)]
 pub struct TemporaryFile {
     env: Env,
     directory: PathBuf,
@@ -55,7 +56,6 @@ pub struct TemporaryFile {
 }
 
 /// A new directory among the temporary files of the system. Dropping this removes it.
-#[doc(hidden)]
 pub struct TemporaryDirectory(PathBuf);
 
 impl TemporaryDirectory {
@@ -93,9 +93,9 @@ impl SharedLimits {
     }
 }
 
+#[doc(hidden)]
 impl Env {
     /// Sets the limits for the nodes and clients that have this environment.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn set_spill_limits(&self, limits: SpillLimits) {
         let shared = &self.shared.spill_limits;
         shared.memory_bytes.store(limits.memory_bytes.min(1 << 30), Ordering::Relaxed);
@@ -103,20 +103,17 @@ impl Env {
     }
 
     /// The bytes that a sort or a group keeps in memory.
-    #[doc(hidden)]
     pub fn sort_memory_bytes(&self) -> usize {
         self.shared.spill_limits.memory_bytes.load(Ordering::Relaxed) as usize
     }
 
     /// Puts temporary files into `directory`, instead of the temporary directory of the system. The
     /// first call counts.
-    #[doc(hidden)]
     pub fn spill_into(&self, directory: &Path) {
         self.scratch.directory.get_or_init(|| directory.to_owned());
     }
 
     /// Creates a temporary file. This blocks.
-    #[doc(hidden)]
     pub fn temporary_file(&self) -> Result<TemporaryFile> {
         let own = self.scratch.directory.get();
         let directory = own.cloned().unwrap_or_else(std::env::temp_dir);
@@ -134,7 +131,6 @@ impl Env {
     }
 
     /// How many bytes its temporary files have now.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn spilled_bytes(&self) -> u64 {
         self.scratch.used_bytes.load(Ordering::Relaxed)
     }

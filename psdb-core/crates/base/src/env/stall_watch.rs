@@ -22,7 +22,6 @@ const IDLE_LOOKS: u32 = 10;
 
 /// Watches blocking steps that run one after the other.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct StallWatch(Arc<Steps>);
 
 #[derive(Debug, Default)]
@@ -33,7 +32,6 @@ struct Steps {
 }
 
 /// A step that is watched until this is dropped.
-#[doc(hidden)]
 pub struct WatchedStep<'a>(&'a Steps);
 
 impl StallWatch {

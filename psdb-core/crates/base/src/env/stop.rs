@@ -14,7 +14,6 @@ use super::task::Task;
 
 /// Tells the tasks of a component that they must end.
 #[derive(Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Stop(watch::Sender<bool>);
 
 impl Default for Stop {

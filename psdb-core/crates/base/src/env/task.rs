@@ -63,11 +63,9 @@ pub(super) fn has_runtime() -> bool {
 }
 
 /// Tells runtimes apart.
-#[doc(hidden)]
 pub type RuntimeId = tokio::runtime::Id;
 
 /// The runtime of the caller.
-#[doc(hidden)]
 pub fn runtime_id() -> RuntimeId {
     tokio::runtime::Handle::current().id()
 }

@@ -31,7 +31,6 @@ thread_local! {
 }
 
 /// Orders the tasks that this thread starts from now on, on a runtime that the caller has built.
-#[doc(hidden)]
 pub fn begin() {
     STARTED.set(STARTED.get().max(1));
     SORTED_RUNTIME.set(Some(runtime_id()));
@@ -39,7 +38,6 @@ pub fn begin() {
 }
 
 /// How often this thread has run a task of its simulation: at its start, or after a wake-up.
-#[doc(hidden)]
 pub fn turns() -> u64 {
     TURNS.get()
 }

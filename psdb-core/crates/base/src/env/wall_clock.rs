@@ -14,7 +14,6 @@ use crate::env::LOG_TARGET;
 use crate::sorted::Sort as _;
 
 /// The largest difference between clocks that is accepted.
-#[doc(hidden)]
 pub const MOST_APART: Duration = Duration::from_secs(5);
 
 /// How many milliseconds the clock of one node is ahead of most others; below 0 if it is behind.
@@ -45,7 +44,6 @@ impl Difference {
 }
 
 /// Whether the difference between two clocks is too large.
-#[doc(hidden)]
 pub fn is_wrong(apart_millis: i64) -> bool {
     apart_millis.unsigned_abs() > MOST_APART.as_millis() as u64
 }
@@ -57,7 +55,6 @@ fn described(millis: i64) -> String {
 
 /// The median of some clocks. Each is given as the number of milliseconds that it is ahead of one
 /// reference clock; so is the result.
-#[doc(hidden)]
 pub fn usual(mut ahead: Vec<i64>) -> i64 {
     ahead.sort_small();
     ahead.get(ahead.len().saturating_sub(1) / 2).copied().unwrap_or(0)

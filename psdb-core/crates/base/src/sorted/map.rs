@@ -3,17 +3,17 @@
 //! Its methods and its order are those of `BTreeMap`. A lookup is a binary search.
 //! Inserting or removing an entry moves the entries after it.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Index;
 
 /// An ordered map for at most some thousand entries.
 #[derive(Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SortedMap<K, V>(Vec<(K, V)>);
 
 /// The place of a key, which may have no value yet.
-#[doc(hidden)]
 pub struct MapPlace<'a, K, V> {
     entries: &'a mut Vec<(K, V)>,
     key: K,
@@ -21,7 +21,6 @@ pub struct MapPlace<'a, K, V> {
 }
 
 /// The entries of a [`SortedMap`], in order.
-#[doc(hidden)]
 pub struct Entries<'a, K, V>(std::slice::Iter<'a, (K, V)>);
 
 impl<K, V> SortedMap<K, V> {

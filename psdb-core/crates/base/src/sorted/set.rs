@@ -1,6 +1,8 @@
 //! A set that keeps its items in a vector, in their order. Its methods and its encoding
 //! are those of `BTreeSet`.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::borrow::Borrow;
 use std::fmt;
 
@@ -9,7 +11,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// An ordered set for at most some thousand items.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
-#[doc(hidden)]
 pub struct SortedSet<T>(Vec<T>);
 
 impl<T> SortedSet<T> {

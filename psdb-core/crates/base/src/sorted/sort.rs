@@ -5,7 +5,6 @@
 use std::cmp::Ordering;
 
 /// Stable sorts for short slices, and for code that runs rarely.
-#[doc(hidden)]
 pub trait Sort<T> {
     /// As [`slice::sort_by`].
     fn sort_small_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);

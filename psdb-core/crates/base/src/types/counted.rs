@@ -1,7 +1,6 @@
 //! Numbers with their nouns, for messages.
 
 /// A number and its noun: `1 entry`, `2 entries`. `things` is the plural.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn counted(count: u64, things: &str) -> String {
     let singular = match things.strip_suffix("ies") {
         _ if count != 1 => return format!("{count} {things}"),

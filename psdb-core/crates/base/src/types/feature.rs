@@ -12,7 +12,6 @@ use super::Error;
 
 /// Something that nodes of earlier releases do not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Feature {
     /// A new index of more than one batch is built from sorted runs.
     SortedRuns,
@@ -75,9 +74,9 @@ impl Feature {
     }
 }
 
+#[doc(hidden)]
 impl Error {
     /// The refusal of `what`, because `node` lacks [`Feature::Base`].
-    #[doc(hidden)]
     pub fn too_old(what: &str, node: &str) -> Error {
         let reason = format!(
             "{node} has an earlier release; stop all nodes, and start all with this release"

@@ -96,6 +96,31 @@ impl FieldPath {
         }
     }
 
+    /// The names, outermost first. A lambda has none.
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
+        let names = match &self.0 {
+            Way::Names(names) => &names[..],
+            Way::Lambda(_) => &[],
+        };
+        names.iter().map(|name| &**name)
+    }
+
+    /// The path of an index definition as users write it, if it has names in quotes.
+    pub(crate) fn quoted_in(definition: &str) -> Option<&str> {
+        definition.strip_suffix(QUOTED).filter(|written| written.contains('"'))
+    }
+
+    /// The path as users write it. Names for which `needs_quotes` returns true are in quotes.
+    fn written(&self, needs_quotes: impl Fn(&str) -> bool) -> String {
+        let written = |name| {
+            if needs_quotes(name) { Cow::Owned(quoted(name)) } else { Cow::Borrowed(name) }
+        };
+        self.names().map(written).collect::<Vec<_>>().join(".")
+    }
+}
+
+#[doc(hidden)]
+impl FieldPath {
     /// Splits a list of paths at its commas. A comma in quotes belongs to a name. A lambda goes to
     /// the end of the list.
     ///
@@ -112,7 +137,6 @@ impl FieldPath {
     /// assert_eq!(FieldPath::split_list("role,addr.city"), Ok(vec!["role", "addr.city"]));
     /// assert_eq!(FieldPath::split_list(r#""a,b",c"#), Ok(vec![r#""a,b""#, "c"]));
     /// ```
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn split_list(text: &str) -> Result<Vec<&str>, String> {
         let mut paths = Vec::new();
         let mut start = 0;
@@ -139,27 +163,15 @@ impl FieldPath {
     }
 
     /// The path of these names.
-    #[doc(hidden)]
     pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> FieldPath {
         FieldPath(Way::Names(names.into_iter().map(Box::from).collect()))
     }
 
-    #[doc(hidden)]
     pub fn of_lambda(text: &str) -> FieldPath {
         FieldPath(Way::Lambda(text.into()))
     }
 
-    /// The names, outermost first. A lambda has none.
-    pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
-        let names = match &self.0 {
-            Way::Names(names) => &names[..],
-            Way::Lambda(_) => &[],
-        };
-        names.iter().map(|name| &**name)
-    }
-
     /// The lambda, if one computes the value.
-    #[doc(hidden)]
     pub fn lambda(&self) -> Option<&str> {
         match &self.0 {
             Way::Names(_) => None,
@@ -169,7 +181,6 @@ impl FieldPath {
 
     /// Whether a field of an index, as users write it, is a lambda. It has to use its document, so
     /// that a field may have a name such as `lambda max: nm`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn is_lambda(written: &str) -> bool {
         let parts = written.trim_start().strip_prefix("lambda ").and_then(|l| l.split_once(':'));
         parts.is_some_and(|(parameter, body)| {
@@ -179,13 +190,11 @@ impl FieldPath {
     }
 
     /// The lambda of an index definition, if it is one.
-    #[doc(hidden)]
     pub fn lambda_in(definition: &str) -> Option<&str> {
         definition.strip_prefix(LAMBDA)
     }
 
     /// The path of an index definition as users write it.
-    #[doc(hidden)]
     pub fn shown(definition: &str) -> String {
         match FieldPath::quoted_in(definition).or(FieldPath::lambda_in(definition)) {
             Some(written) => written.to_owned(),
@@ -200,13 +209,7 @@ impl FieldPath {
         }
     }
 
-    /// The path of an index definition as users write it, if it has names in quotes.
-    pub(crate) fn quoted_in(definition: &str) -> Option<&str> {
-        definition.strip_suffix(QUOTED).filter(|written| written.contains('"'))
-    }
-
     /// The text of this path in an index definition.
-    #[doc(hidden)]
     pub fn to_definition(&self) -> String {
         let joined = match &self.0 {
             Way::Names(names) => names.join("."),
@@ -221,7 +224,6 @@ impl FieldPath {
 
     /// This path as an argument of a command, with quotes if necessary. PSDB's shell and the shells
     /// of operating systems read it as one word.
-    #[doc(hidden)]
     pub fn to_argument(&self) -> String {
         let text = self.to_string();
         if text.chars().all(|c| c.is_alphanumeric() || "._-/:@%+=".contains(c)) && !text.is_empty()
@@ -232,14 +234,6 @@ impl FieldPath {
         // in double quotes, where it becomes a JSON escape.
         let text = if text.contains('\'') { self.written(|_| true) } else { text };
         format!("'{text}'")
-    }
-
-    /// The path as users write it. Names for which `needs_quotes` returns true are in quotes.
-    fn written(&self, needs_quotes: impl Fn(&str) -> bool) -> String {
-        let written = |name| {
-            if needs_quotes(name) { Cow::Owned(quoted(name)) } else { Cow::Borrowed(name) }
-        };
-        self.names().map(written).collect::<Vec<_>>().join(".")
     }
 }
 

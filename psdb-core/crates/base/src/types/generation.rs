@@ -12,22 +12,18 @@ use serde::{Deserialize, Serialize};
 
 /// How often a cluster was recovered from one surviving master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Generation(pub u32);
 
 impl Generation {
     /// The highest generation. The highest bit of a database's id has another meaning.
-    #[doc(hidden)]
     pub const LAST: Generation = Generation(u32::MAX >> 1);
 
     /// The generation that has used `number`.
-    #[doc(hidden)]
     pub fn of(number: u64) -> Generation {
         Generation((number >> 32) as u32)
     }
 
     /// The first number of its range.
-    #[doc(hidden)]
     pub fn first(self) -> u64 {
         u64::from(self.0) << 32
     }

@@ -37,33 +37,27 @@ number_id!(
 );
 number_id!(
     /// One Raft group: 0 is the masters' metadata, shard `n` is group `n + 1`.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     GroupId(u64), ""
 );
 number_id!(
     /// A database. The id is never reused, so a worker with old metadata cannot write into a later
     /// database of the same name.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     DatabaseId(u64), ""
 );
 number_id!(
     /// The version of the shard map; it grows with every change of placement.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     Epoch(u64), ""
 );
 number_id!(
     /// A position in a Raft group's log, from 1.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     LogIndex(u64), ""
 );
 number_id!(
     /// A Raft term.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     Term(u64), ""
 );
 number_id!(
     /// One client session. It is a random number, chosen when the client is created.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     ClientId(u64), ""
 );
 
@@ -76,7 +70,6 @@ impl DatabaseId {
     }
 
     /// The hidden database with the claims of this one's unique indexes.
-    #[doc(hidden)]
     pub const fn hidden(self) -> DatabaseId {
         DatabaseId(self.0 | DatabaseId::HIDDEN)
     }
@@ -109,7 +102,6 @@ impl GroupId {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct NodeId(pub u64);
 
 impl NodeId {
@@ -119,7 +111,7 @@ impl NodeId {
     ///
     /// ```
     /// # use psdb_core_base as psdb_core;
-    /// use psdb_core::NodeId;
+    /// use psdb_core::internal::types::NodeId;
     /// assert_eq!(NodeId::from_name("worker-1"), NodeId::from_name("worker-1"));
     /// assert_ne!(NodeId::from_name("worker-1"), NodeId::from_name("worker-2"));
     /// ```
@@ -197,11 +189,9 @@ text_id!(
 
 impl Address {
     /// The name and address of the only node of an embedded database. Its directory stores it.
-    #[doc(hidden)]
     pub const EMBEDDED: &str = "node-1";
 
     /// How an error names the node at this address. Users of an embedded database know no nodes.
-    #[doc(hidden)]
     pub fn described(&self) -> &str {
         if self.as_str() == Address::EMBEDDED { "the embedded database" } else { self.as_str() }
     }
@@ -223,7 +213,6 @@ text_id!(
 /// group that the client knew when it *first* sent the request. If the group has evicted the
 /// client's session after that index, it may have forgotten this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct RequestId {
     /// The client that sends the request.
     pub client: ClientId,

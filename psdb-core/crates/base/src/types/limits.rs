@@ -112,10 +112,9 @@ impl Default for Limits {
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// assert!(psdb_core::validate_database_name("users-2").is_ok());
-/// assert!(psdb_core::validate_database_name("../users").is_err());
+/// assert!(psdb_core::internal::types::validate_database_name("users-2").is_ok());
+/// assert!(psdb_core::internal::types::validate_database_name("../users").is_err());
 /// ```
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_database_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         Err(Error::InvalidName { kind: "database name".into(), name: name.into(), reason })
@@ -142,10 +141,9 @@ pub fn validate_database_name(name: &str) -> Result<()> {
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// assert!(psdb_core::validate_lock_name("jobs/nightly:report.pdf").is_ok());
-/// assert!(psdb_core::validate_lock_name("two words").is_err());
+/// assert!(psdb_core::internal::types::validate_lock_name("jobs/nightly:report.pdf").is_ok());
+/// assert!(psdb_core::internal::types::validate_lock_name("two words").is_err());
 /// ```
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         let name = name.chars().take(Limits::LOCK_NAME_BYTES).collect();
@@ -174,7 +172,6 @@ pub fn validate_lock_name(name: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_holder(holder: &str) -> Result<()> {
     let refuse = |reason: String| {
         let name = holder.chars().take(40).collect();
@@ -198,7 +195,6 @@ pub fn validate_lock_holder(holder: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidRequest`] with the limit that is broken.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_ttl(ttl: Duration) -> Result<()> {
     if ttl < Limits::LOCK_TTL_MIN || ttl > Limits::LOCK_TIME_MAX {
         return Err(Error::InvalidRequest {
@@ -218,7 +214,6 @@ pub fn validate_lock_ttl(ttl: Duration) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidRequest`] with the limit that is broken.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_lock_wait(wait: Duration) -> Result<()> {
     if wait > Limits::LOCK_TIME_MAX {
         return Err(Error::InvalidRequest {
@@ -237,7 +232,6 @@ pub fn validate_lock_wait(wait: Duration) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_node_name(name: &str) -> Result<()> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     if (1..=64).contains(&name.len()) && name.bytes().all(allowed) {
@@ -255,7 +249,6 @@ pub fn validate_node_name(name: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the id's length.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_document_id(id: &str) -> Result<()> {
     if id.is_empty() || id.len() > Limits::ID_BYTES {
         let shown: String = id.chars().take(40).collect();
@@ -273,7 +266,6 @@ pub fn validate_document_id(id: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_index_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
         let name = name.chars().take(40).collect();
@@ -293,7 +285,6 @@ pub fn validate_index_name(name: &str) -> Result<()> {
 }
 
 /// Checks that `name` has 1 to 64 bytes and no control characters.
-#[doc(hidden)]
 pub fn validate_rule_name(name: &str) -> Result<()> {
     let limit = Limits::RULE_NAME_BYTES;
     if (1..=limit).contains(&name.len()) && !name.contains(char::is_control) {
@@ -312,7 +303,6 @@ pub fn validate_rule_name(name: &str) -> Result<()> {
 /// # Errors
 ///
 /// [`Error::InvalidName`] with the rule that is broken.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn validate_field_path(path: &str) -> Result<()> {
     read_field_path(path).map(|_| ())
 }
@@ -322,7 +312,6 @@ pub fn validate_field_path(path: &str) -> Result<()> {
 /// # Errors
 ///
 /// As for [`validate_field_path`].
-#[doc(hidden)]
 pub fn read_field_path(path: &str) -> Result<FieldPath> {
     validate_path_bytes(path)?;
     FieldPath::parse(path).map_err(|reason| wrong_path(path, reason))
@@ -333,7 +322,6 @@ pub fn read_field_path(path: &str) -> Result<FieldPath> {
 /// # Errors
 ///
 /// As for [`validate_field_path`].
-#[doc(hidden)]
 pub fn validate_defined_path(text: &str) -> Result<()> {
     match FieldPath::quoted_in(text) {
         Some(written) => validate_field_path(written),

@@ -15,7 +15,6 @@
 //! **See also:** `codec`, for encodings.
 
 mod counted;
-#[doc(hidden)]
 pub mod date_time;
 mod error;
 mod feature;

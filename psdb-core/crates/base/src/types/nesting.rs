@@ -41,7 +41,6 @@ pub(super) fn deeper<T, E: Error>(
 }
 
 /// For `#[serde(deserialize_with)]` on a field that has the type of its owner.
-#[doc(hidden)]
 pub fn nested<'de, T: Deserialize<'de>, D: Deserializer<'de>>(source: D) -> Result<T, D::Error> {
     deeper(LEVELS_OF_A_PART, || T::deserialize(source))
 }

@@ -17,7 +17,6 @@ const RESTORE: &str = "$restore";
 
 /// A database that PSDB keeps for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum OwnDatabase<'a> {
     /// Has the note of a restore that is not complete.
     Restore,

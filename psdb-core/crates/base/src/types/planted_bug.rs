@@ -8,7 +8,6 @@
 
 /// A bug that tests must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum PlantedBug {
     /// The log is written, but not synced.
     NoSync,
@@ -346,7 +345,6 @@ impl PlantedBug {
 
 /// Whether this bug is in the program.
 #[cfg(feature = "planted-bugs")]
-#[doc(hidden)]
 pub fn is_planted(bug: PlantedBug) -> bool {
     static CHOSEN: std::sync::OnceLock<Option<PlantedBug>> = std::sync::OnceLock::new();
     let chosen = CHOSEN.get_or_init(|| {
@@ -361,7 +359,6 @@ pub fn is_planted(bug: PlantedBug) -> bool {
 /// Whether this bug is in the program: never.
 #[cfg(not(feature = "planted-bugs"))]
 #[inline]
-#[doc(hidden)]
 pub const fn is_planted(_bug: PlantedBug) -> bool {
     false
 }

@@ -19,20 +19,17 @@ pub struct Timestamp(pub u64);
 
 impl Timestamp {
     /// Reads ISO 8601, in UTC unless it has an offset, or milliseconds since 1970 from 10^11 on.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn parse_any(text: &str) -> Option<Timestamp> {
         text.parse().ok().and_then(Timestamp::from_large).or_else(|| Timestamp::from_iso(text))
     }
 
     /// Reads ISO 8601 as Python does, in UTC unless it has an offset.
-    #[doc(hidden)]
     pub fn from_iso(text: &str) -> Option<Timestamp> {
         let time = DateTime::parse(text).filter(|time| time.out_of_range().is_none())?;
         Some(Timestamp(time.millis_since_1970()))
     }
 
     /// These milliseconds, unless they are so few that they are more likely seconds.
-    #[doc(hidden)]
     pub fn from_large(millis: u64) -> Option<Timestamp> {
         (millis >= 100_000_000_000).then_some(Timestamp(millis))
     }

@@ -55,7 +55,6 @@ impl<V: Into<Value>> From<Vec<V>> for Value {
 
 /// A Python exception raised by an operation on values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct PyError {
     /// The exception's class, such as `TypeError`.
     pub kind: &'static str,
@@ -70,7 +69,6 @@ impl std::fmt::Display for PyError {
 }
 
 /// Compares an integer and a double exactly; `None` when the double is NaN.
-#[doc(hidden)]
 pub fn compare_int_float(int: i128, float: f64) -> Option<Ordering> {
     /// 2^127, the first double above every `i128`.
     const BEYOND: f64 = 170_141_183_460_469_231_731_687_303_715_884_105_728.0;
@@ -123,7 +121,6 @@ impl Value {
     }
 
     /// Whether this value is true in Python: it is not `None`, zero or empty.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn truthy(&self) -> bool {
         match self {
             Value::Null => false,
@@ -138,7 +135,6 @@ impl Value {
 
     /// Python's `==`: numbers and truth values are equal if their values are, and the order of
     /// fields in a dict does not matter.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn py_eq(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Null, Value::Null) => true,
@@ -165,7 +161,6 @@ impl Value {
     /// # Errors
     ///
     /// [`PyError`], a `TypeError`, when Python does not order the two types.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn py_cmp(&self, other: &Value, operator: &str) -> Result<Option<Ordering>, PyError> {
         match (self, other) {
             (Value::String(a), Value::String(b)) => Ok(Some(a.cmp(b))),

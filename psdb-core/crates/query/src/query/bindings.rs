@@ -8,6 +8,8 @@
 //! A lambda has parameters of its own ([`Lambda::bind`]), and shares those of its request.
 //! The time of the request, for which `now` stands, is a hidden parameter that they share.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +27,6 @@ use crate::types::{Result, Timestamp, Value};
 
 /// What a lambda is for. A request has at most one lambda for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Purpose {
     /// It selects documents.
     Filter,
@@ -36,12 +37,10 @@ pub enum Purpose {
 }
 
 /// Something for each lambda of a request, in the order of [`Purpose`].
-#[doc(hidden)]
 pub type ByPurpose<T> = [T; 3];
 
 /// The parameters that a caller has set for a request.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Arguments {
     own: ByPurpose<Parameters>,
     pub shared: Parameters,
@@ -154,7 +153,6 @@ fn compile_as_written(
 
 /// The values of the parameters in the lambdas of a request, as a worker gets them.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Bindings(ByPurpose<Vec<(String, Value)>>);
 
 impl fmt::Debug for Bindings {
@@ -170,24 +168,20 @@ impl Bindings {
     }
 
     /// The parameters that these programs use.
-    #[doc(hidden)]
     pub fn of(programs: &ByPurpose<Option<Program>>) -> Bindings {
         Bindings(programs.each_ref().map(|program| used_by(program.as_ref())))
     }
 
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(Vec::is_empty)
     }
 
     /// About how many bytes the values have.
-    #[doc(hidden)]
     pub fn size_bytes(&self) -> usize {
         self.0.iter().map(|values| size_bytes(values)).sum()
     }
 
     /// The values that the caller has set. They are the same when it repeats the request.
-    #[doc(hidden)]
     pub fn without_now(&self) -> Cow<'_, Bindings> {
         let mut set = Cow::Borrowed(self);
         if self.uses_now() {
@@ -199,20 +193,17 @@ impl Bindings {
     }
 
     /// Whether a lambda uses the present time.
-    #[doc(hidden)]
     pub fn uses_now(&self) -> bool {
         self.0.iter().flatten().any(|(name, _)| name == NOW)
     }
 
     /// Whether a filter with these values uses the module `search`.
-    #[doc(hidden)]
     pub fn filter_searches(&self, text: &str) -> bool {
         search::is_used_by(text)
             && value_in(&self.0[Purpose::Filter as usize], search::MODULE).is_none()
     }
 
     /// The values of one lambda.
-    #[doc(hidden)]
     pub fn only(&self, purpose: Purpose) -> Bindings {
         let mut only = Bindings::default();
         only.0[purpose as usize].clone_from(&self.0[purpose as usize]);
@@ -220,7 +211,6 @@ impl Bindings {
     }
 
     /// The lambda that has this purpose, with its parameters.
-    #[doc(hidden)]
     pub fn lambda(&self, purpose: Purpose, text: &str) -> Lambda {
         Lambda::with_values(text, self.0[purpose as usize].clone())
     }
@@ -230,7 +220,6 @@ impl Bindings {
     /// # Errors
     ///
     /// [`crate::Error::InvalidQuery`] if they are too large for a text.
-    #[doc(hidden)]
     pub fn put_into(&self, texts: ByPurpose<Option<&mut String>>) -> Result<()> {
         for (text, values) in texts.into_iter().zip(&self.0) {
             if let Some(text) = text {
@@ -243,7 +232,6 @@ impl Bindings {
 
 /// A worker's cache of lambdas, with the values of one request. Cloning is cheap.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct BoundPrograms {
     programs: Programs,
     bindings: Option<Arc<Bindings>>,

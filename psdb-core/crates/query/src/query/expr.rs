@@ -94,16 +94,6 @@ impl Expr {
         Ok(Expr { parameter, node })
     }
 
-    /// Compiles this expression.
-    ///
-    /// # Errors
-    ///
-    /// [`crate::Error::InvalidQuery`] if the expression uses an unknown name or nests too deeply.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn compile(&self) -> Result<Program> {
-        Program::from_tree(&self.parameter, &self.node)
-    }
-
     fn compare(self, comparator: Comparator, other: Expr) -> Expr {
         built(Kind::Compare(Box::new(self.node), vec![(comparator, other.node)]))
     }
@@ -234,6 +224,18 @@ impl Expr {
     #[must_use]
     pub fn length(self) -> Expr {
         function("len", [self])
+    }
+}
+
+#[doc(hidden)]
+impl Expr {
+    /// Compiles this expression.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidQuery`] if the expression uses an unknown name or nests too deeply.
+    pub fn compile(&self) -> Result<Program> {
+        Program::from_tree(&self.parameter, &self.node)
     }
 }
 

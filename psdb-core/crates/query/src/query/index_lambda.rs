@@ -46,7 +46,6 @@ const _: () = assert!(super::limits::CANCEL_EVERY == 4_096);
 
 /// Checks a lambda, and returns it as the path of an index. If it only reads a field, this is the
 /// path of the field.
-#[doc(hidden)]
 pub fn path(text: &str) -> Result<FieldPath> {
     let program = Program::compile(text)?;
     let tokens = lexer::tokens(text)?;
@@ -62,7 +61,6 @@ pub fn path(text: &str) -> Result<FieldPath> {
 
 /// Refuses the field of a new index that is meant as a lambda or as the body of one, but would be
 /// taken as a name that no document has. A name in double quotes is always accepted.
-#[doc(hidden)]
 pub fn check_name(written: &str) -> Result<()> {
     if FieldPath::is_lambda(written) || written.starts_with('"') {
         return Ok(());
@@ -79,14 +77,12 @@ pub fn check_name(written: &str) -> Result<()> {
 }
 
 /// Whether the text of a path reads a field as Python does, so that no document has that path.
-#[doc(hidden)]
 pub fn reads_field(path: &str) -> bool {
     ["[\"", "['", ".get("].iter().any(|access| path.contains(access))
 }
 
 /// As [`check_name`], for a unique index or an expiry. On a wrong path they would silently hold for
 /// no document, so this also refuses `d.name`, `$.name`, `tags[0]` and `lower(name)`.
-#[doc(hidden)]
 pub fn check_constraint_name(written: &str) -> Result<()> {
     check_name(written)?;
     if FieldPath::is_lambda(written) || written.contains('"') {
@@ -114,20 +110,17 @@ fn no_path(written: &str, why: &str) -> Error {
 }
 
 /// Compiles a lambda that [`path`] has accepted.
-#[doc(hidden)]
 pub fn compile(text: &str) -> Compute {
     compiled(text, false)
 }
 
 /// As [`compile`], with the results of the levels below 4.
-#[doc(hidden)]
 pub fn compile_earlier(text: &str) -> Compute {
     compiled(text, true)
 }
 
 /// Whether a lambda may have other results below level 4, or is refused there. The answer is a part
 /// of the on-disk format.
-#[doc(hidden)]
 pub fn needs_functions(text: &str) -> bool {
     let Ok((parameter, mut body)) = parser::parse(text) else { return false };
     let later = |name: &str| {
@@ -140,7 +133,6 @@ pub fn needs_functions(text: &str) -> bool {
 }
 
 /// False if a lambda certainly has no `relativedelta`, which nodes below level 5 cannot compile.
-#[doc(hidden)]
 pub fn may_need_months(text: &str) -> bool {
     text.contains("relativedelta")
 }
@@ -203,7 +195,6 @@ fn compiled(text: &str, is_earlier: bool) -> Compute {
 
 /// Stands for a value that the index does not know. Its key is always cut, so an index without cut
 /// keys does not have it.
-#[doc(hidden)]
 pub fn unknown() -> Value {
     Value::Object(vec![("?".to_owned(), "?".repeat(CUT_BYTES).into())])
 }

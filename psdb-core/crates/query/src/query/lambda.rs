@@ -31,7 +31,6 @@ use crate::types::{Error, FieldPath, Result, Timestamp, Value};
 
 /// The name of the newtype as which lambdas serialize. No Rust type can have this name, and JSON
 /// does not show it.
-#[doc(hidden)]
 pub const LAMBDA_MARK: &str = "$psdb::Lambda";
 
 /// A lambda, with the values of its parameters.
@@ -84,39 +83,6 @@ impl Lambda {
         lambda(path.lambda().map_or(format!("lambda d: {read}"), str::to_owned))
     }
 
-    /// The key of the order in which results come without a sort.
-    #[doc(hidden)]
-    pub fn of_id() -> Lambda {
-        lambda("lambda d: d['_id']")
-    }
-
-    /// Says that a missing field has a default in the caller's model. A pipeline then has no note
-    /// about the fields that this lambda reads with `get`.
-    #[doc(hidden)]
-    pub fn with_defaults(self) -> Lambda {
-        Lambda { has_defaults: true, ..self }
-    }
-
-    /// The text of a lambda without parameters, as an index or a rule stores it.
-    #[doc(hidden)]
-    pub fn explicit_text(text: &str) -> Result<String> {
-        // The caller reports a mistake, with its column in the text as it was written.
-        let is_valid = Program::compile(text).is_ok();
-        let changed = if is_valid {
-            explicit(text, &|_| None, &Known::Data, Role::Stored)?.changed
-        } else {
-            None
-        };
-        Ok(changed.unwrap_or_else(|| text.to_owned()))
-    }
-
-    /// The text of a lambda with another name for a parameter. A text with a mistake stays.
-    #[doc(hidden)]
-    pub fn renamed_text(text: &str, from: &str, to: &str) -> String {
-        let renamed = text.contains(from).then(|| with_new_name(text, from, to));
-        renamed.flatten().unwrap_or_else(|| text.to_owned())
-    }
-
     /// Sets the value of the name `name` in the lambda: any serde value.
     ///
     /// A variable of the lambda hides the value, as it would hide a global name in Python. The
@@ -124,38 +90,6 @@ impl Lambda {
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Lambda {
         self.parameters.set(name, value);
         self
-    }
-
-    /// The filter that also matches the documents which this one cannot decide: a condition raises,
-    /// and the others do not exclude the document. It never raises. A text with a mistake stays.
-    #[doc(hidden)]
-    pub fn not_false(self) -> Lambda {
-        let Ok((parameter, body)) = parser::parse(&self.text) else { return self };
-        let text = format!("lambda {parameter}: {NOT_FALSE}({})", printer::print_expression(&body));
-        Lambda { text, ..self }
-    }
-
-    /// The text as it was given, without the values of the parameters.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn text(&self) -> &str {
-        &self.text
-    }
-
-    /// Compiles the lambda with its values, for a caller that runs it itself at the time `now`.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] as for [`Lambda::to_text`].
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn compile_at(&self, now: Timestamp) -> Result<Program> {
-        let mut shared = Parameters::default();
-        shared.set_now(now);
-        Programs::default().bind(&self.text, self.parameters.values()?, &shared.values)
-    }
-
-    #[doc(hidden)]
-    pub fn into_text(self) -> String {
-        self.text
     }
 
     /// A lambda with parameters that are in the order of their names.
@@ -177,6 +111,66 @@ impl Lambda {
         let (text, used) = print_with(&self.text, values)?;
         self.parameters.check_used(|name| used.contains_key(name))?;
         Ok(text)
+    }
+}
+
+#[doc(hidden)]
+impl Lambda {
+    /// The key of the order in which results come without a sort.
+    pub fn of_id() -> Lambda {
+        lambda("lambda d: d['_id']")
+    }
+
+    /// Says that a missing field has a default in the caller's model. A pipeline then has no note
+    /// about the fields that this lambda reads with `get`.
+    pub fn with_defaults(self) -> Lambda {
+        Lambda { has_defaults: true, ..self }
+    }
+
+    /// The text of a lambda without parameters, as an index or a rule stores it.
+    pub fn explicit_text(text: &str) -> Result<String> {
+        // The caller reports a mistake, with its column in the text as it was written.
+        let is_valid = Program::compile(text).is_ok();
+        let changed = if is_valid {
+            explicit(text, &|_| None, &Known::Data, Role::Stored)?.changed
+        } else {
+            None
+        };
+        Ok(changed.unwrap_or_else(|| text.to_owned()))
+    }
+
+    /// The text of a lambda with another name for a parameter. A text with a mistake stays.
+    pub fn renamed_text(text: &str, from: &str, to: &str) -> String {
+        let renamed = text.contains(from).then(|| with_new_name(text, from, to));
+        renamed.flatten().unwrap_or_else(|| text.to_owned())
+    }
+
+    /// The filter that also matches the documents which this one cannot decide: a condition raises,
+    /// and the others do not exclude the document. It never raises. A text with a mistake stays.
+    pub fn not_false(self) -> Lambda {
+        let Ok((parameter, body)) = parser::parse(&self.text) else { return self };
+        let text = format!("lambda {parameter}: {NOT_FALSE}({})", printer::print_expression(&body));
+        Lambda { text, ..self }
+    }
+
+    /// The text as it was given, without the values of the parameters.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Compiles the lambda with its values, for a caller that runs it itself at the time `now`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] as for [`Lambda::to_text`].
+    pub fn compile_at(&self, now: Timestamp) -> Result<Program> {
+        let mut shared = Parameters::default();
+        shared.set_now(now);
+        Programs::default().bind(&self.text, self.parameters.values()?, &shared.values)
+    }
+
+    pub fn into_text(self) -> String {
+        self.text
     }
 }
 
@@ -213,28 +207,6 @@ impl Parameters {
         self.set_converted(name, Value::from_serialize(value));
     }
 
-    /// Sets the time for which `now` stands in all lambdas of a request, unless it is set. No
-    /// lambda has to use it.
-    #[doc(hidden)]
-    pub fn set_now(&mut self, now: Timestamp) {
-        if !self.has(NOW) {
-            self.set_converted(NOW, Ok(Value::String(now.to_string())));
-        }
-    }
-
-    /// Sets the values of `other` too. A name with two different values makes the request fail.
-    #[doc(hidden)]
-    pub fn add_all(&mut self, other: Parameters) {
-        self.mistake = self.mistake.take().or(other.mistake);
-        for (name, value) in other.values {
-            if value_in(&self.values, &name).is_some_and(|own| *own != value) {
-                let reason = format!("the parameter '{name}' has two different values");
-                self.mistake.get_or_insert(Box::new(Error::InvalidRequest { reason }));
-            }
-            self.set_converted(&name, Ok(value));
-        }
-    }
-
     pub(super) fn set_converted(&mut self, name: &str, value: Result<Value>) {
         match (value, self.values.binary_search_by(|(known, _)| known.as_str().cmp(name))) {
             (Ok(value), Ok(at)) => self.values[at].1 = value,
@@ -263,52 +235,6 @@ impl Parameters {
         if values.is_empty() { Ok(lambda.to_owned()) } else { Ok(print_with(lambda, values)?.0) }
     }
 
-    /// Returns a lambda with those of these values that it uses.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::InvalidQuery`] if the lambda is not valid, and [`Error::InvalidRequest`] if a value
-    /// is not JSON.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn bind_to(&self, text: &str) -> Result<Lambda> {
-        // The request that runs the lambda sets the time and the statistics.
-        let mut at_any_time = self.clone();
-        at_any_time.set_now(Timestamp::default());
-        at_any_time.set_statistics(Value::Null);
-        let program = Programs::default().bind(text, &[], at_any_time.values()?)?;
-        let mut used = used_by(Some(&program));
-        used.retain(|(name, _)| !is_hidden(name));
-        Ok(Lambda::with_values(text, used))
-    }
-
-    /// The names with their values, in the order of the names; an error if one is not JSON.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn values(&self) -> Result<&[(String, Value)]> {
-        self.mistake.as_ref().map_or(Ok(&self.values), |mistake| Err((**mistake).clone()))
-    }
-
-    /// Those of the parameters that one of these lambdas uses.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn only_for(&self, lambdas: &[&str]) -> Parameters {
-        let mut only = self.clone();
-        if !self.values.is_empty() {
-            let used: Vec<_> = lambdas.iter().filter_map(|text| self.names_in(text)).collect();
-            only.values.retain(|(name, _)| used.iter().any(|names| names.contains_key(name)));
-        }
-        only
-    }
-
-    /// Checks that each parameter is used by one of these lambdas, if all of them parse.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn check_used_by(&self, lambdas: &[&str]) -> Result<()> {
-        if self.values.is_empty() {
-            return Ok(());
-        }
-        let used: Option<Vec<_>> = lambdas.iter().map(|text| self.names_in(text)).collect();
-        let Some(used) = used else { return Ok(()) };
-        self.check_used(|name| used.iter().any(|names| names.contains_key(name)))
-    }
-
     /// About how many bytes the values have.
     pub(super) fn size_bytes(&self) -> usize {
         size_bytes(&self.values)
@@ -335,6 +261,71 @@ impl Parameters {
     pub(super) fn unused(name: &str) -> Error {
         let reason = format!("no lambda uses the parameter '{name}'; is its name right?");
         Error::InvalidRequest { reason }
+    }
+}
+
+#[doc(hidden)]
+impl Parameters {
+    /// Sets the time for which `now` stands in all lambdas of a request, unless it is set. No
+    /// lambda has to use it.
+    pub fn set_now(&mut self, now: Timestamp) {
+        if !self.has(NOW) {
+            self.set_converted(NOW, Ok(Value::String(now.to_string())));
+        }
+    }
+
+    /// Sets the values of `other` too. A name with two different values makes the request fail.
+    pub fn add_all(&mut self, other: Parameters) {
+        self.mistake = self.mistake.take().or(other.mistake);
+        for (name, value) in other.values {
+            if value_in(&self.values, &name).is_some_and(|own| *own != value) {
+                let reason = format!("the parameter '{name}' has two different values");
+                self.mistake.get_or_insert(Box::new(Error::InvalidRequest { reason }));
+            }
+            self.set_converted(&name, Ok(value));
+        }
+    }
+
+    /// Returns a lambda with those of these values that it uses.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`] if the lambda is not valid, and [`Error::InvalidRequest`] if a value
+    /// is not JSON.
+    pub fn bind_to(&self, text: &str) -> Result<Lambda> {
+        // The request that runs the lambda sets the time and the statistics.
+        let mut at_any_time = self.clone();
+        at_any_time.set_now(Timestamp::default());
+        at_any_time.set_statistics(Value::Null);
+        let program = Programs::default().bind(text, &[], at_any_time.values()?)?;
+        let mut used = used_by(Some(&program));
+        used.retain(|(name, _)| !is_hidden(name));
+        Ok(Lambda::with_values(text, used))
+    }
+
+    /// The names with their values, in the order of the names; an error if one is not JSON.
+    pub fn values(&self) -> Result<&[(String, Value)]> {
+        self.mistake.as_ref().map_or(Ok(&self.values), |mistake| Err((**mistake).clone()))
+    }
+
+    /// Those of the parameters that one of these lambdas uses.
+    pub fn only_for(&self, lambdas: &[&str]) -> Parameters {
+        let mut only = self.clone();
+        if !self.values.is_empty() {
+            let used: Vec<_> = lambdas.iter().filter_map(|text| self.names_in(text)).collect();
+            only.values.retain(|(name, _)| used.iter().any(|names| names.contains_key(name)));
+        }
+        only
+    }
+
+    /// Checks that each parameter is used by one of these lambdas, if all of them parse.
+    pub fn check_used_by(&self, lambdas: &[&str]) -> Result<()> {
+        if self.values.is_empty() {
+            return Ok(());
+        }
+        let used: Option<Vec<_>> = lambdas.iter().map(|text| self.names_in(text)).collect();
+        let Some(used) = used else { return Ok(()) };
+        self.check_used(|name| used.iter().any(|names| names.contains_key(name)))
     }
 }
 

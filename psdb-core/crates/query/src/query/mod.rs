@@ -25,7 +25,6 @@ mod eval;
 mod execute;
 mod explain;
 pub mod expr;
-#[doc(hidden)]
 pub mod index_lambda;
 mod lambda;
 mod limits;
@@ -39,15 +38,12 @@ mod program_cache;
 pub mod search;
 mod source;
 mod spec;
-#[doc(hidden)]
 pub mod spill;
 mod syntax;
 mod template;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod time_field;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod words;
 
 pub use bindings::{Arguments, BoundPrograms, ByPurpose, Purpose};

@@ -18,7 +18,6 @@ const SHOWN_BYTES: usize = 60;
 ///
 /// [`Error::LambdaRaised`], [`Error::QueryLimit`], and [`Error::InvalidDocument`] if it returns
 /// anything but fields that can be set.
-#[doc(hidden)]
 pub fn computed_fields(
     lambda: &Program,
     document: &EncodedDocument,
@@ -57,13 +56,11 @@ pub fn computed_fields(
 }
 
 /// Whether a name is an operator or a path in other databases, such as `$inc` or `a.b`.
-#[doc(hidden)]
 pub fn is_operator_or_path(name: &str) -> bool {
     name.starts_with('$') || name.contains('.')
 }
 
 /// Whether a name is an operator of updates in MongoDB.
-#[doc(hidden)]
 pub fn is_update_operator(name: &str) -> bool {
     let operators = "$set $unset $inc $mul $min $max $push $pull $pullAll $pop $addToSet $rename \
                      $setOnInsert $currentDate $bit";
@@ -74,7 +71,6 @@ pub fn is_update_operator(name: &str) -> bool {
 ///
 /// An earlier release may have stored `$inc` in `old`. A patch that `is_given` as JSON still means
 /// the operator with it, while a lambda may only pass the field on.
-#[doc(hidden)]
 pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument, is_given: bool) -> Result<()> {
     let is_refused = |name: &str| {
         is_operator_or_path(name)

@@ -3,6 +3,8 @@
 //!
 //! There are few of them, so a search reads all.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,7 +15,6 @@ use crate::types::{DocumentId, IndexName, Result};
 
 /// Documents by id; `None` for one that will be deleted.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct PendingDocuments(BTreeMap<DocumentId, Option<EncodedDocument>>);
 
 impl PendingDocuments {

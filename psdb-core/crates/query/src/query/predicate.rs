@@ -15,12 +15,10 @@ use crate::codec::EncodedDocument;
 use crate::types::{Error, Limits, PyError, Result};
 
 /// A compiled rule, condition or filter.
-#[doc(hidden)]
 pub struct Predicate(Option<Program>);
 
 /// What a predicate says about one document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Verdict {
     /// The value of the lambda is true in Python.
     True,

@@ -41,8 +41,8 @@ const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
 ///
 /// ```
 /// # use psdb_core_query as psdb_core;
-/// use psdb_core::codec::EncodedDocument;
-/// use psdb_core::query::Program;
+/// use psdb_core::internal::codec::EncodedDocument;
+/// use psdb_core::internal::query::Program;
 /// use psdb_core::{Limits, Value};
 ///
 /// let program = Program::compile("lambda d: d['age'] + 1")?;
@@ -52,7 +52,6 @@ const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
 /// # Ok::<(), psdb_core::Error>(())
 /// ```
 #[derive(Clone)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Program(Arc<Instance>);
 
 // An evaluation changes nothing in its program, so a panic cannot damage it. Public types that hold
@@ -218,13 +217,11 @@ impl Program {
     }
 
     /// The names and values of the parameters that the caller has bound and the lambda uses.
-    #[doc(hidden)]
     pub fn parameters(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.0.compiled.tree.iter().flat_map(|tree| tree.named(&self.0.values))
     }
 
     /// Whether the lambda allows approximate results, with `candidates=N`.
-    #[doc(hidden)]
     pub fn is_approximate(&self) -> bool {
         let mut allows = false;
         self.code().visit_all(&mut |code| {
@@ -260,7 +257,6 @@ impl Program {
     }
 
     /// Refuses a dict as a condition. That is a filter in MongoDB, but true of every document here.
-    #[doc(hidden)]
     pub fn check_is_condition(&self) -> Result<()> {
         if !matches!(self.code(), Code::Dict(_)) {
             return Ok(());

@@ -37,7 +37,7 @@ type Generation = SortedMap<Vec<u8>, Arc<Template>>;
 ///
 /// ```
 /// # use psdb_core_query as psdb_core;
-/// use psdb_core::query::Programs;
+/// use psdb_core::internal::query::Programs;
 ///
 /// let programs = Programs::default();
 /// let text = "lambda d: d['age'] > 30";
@@ -46,7 +46,6 @@ type Generation = SortedMap<Vec<u8>, Arc<Template>>;
 /// # Ok::<(), psdb_core::Error>(())
 /// ```
 #[derive(Clone, Default)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Programs(Arc<Mutex<Generations, rank::Programs>>);
 
 #[derive(Default)]

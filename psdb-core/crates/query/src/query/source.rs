@@ -17,12 +17,10 @@ use crate::codec::{EncodedDocument, ObjectRef};
 use crate::types::{DocumentId, IndexName, Result};
 
 /// An iterator over documents of a source.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type Documents<'a> = Box<dyn Iterator<Item = Result<EncodedDocument>> + 'a>;
 
 /// An entry of an index, borrowed from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Entry<'e> {
     /// The key. `codec::key` describes its form.
     pub key: &'e [u8],
@@ -31,11 +29,9 @@ pub struct Entry<'e> {
 }
 
 /// A function that is called with one entry after another, until it returns `Break`.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type LookAtEntry<'l> = dyn FnMut(Entry<'_>) -> Result<ControlFlow<()>> + 'l;
 
 /// An iterator over the ids of the documents that index entries belong to.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type Ids<'a> = Box<dyn Iterator<Item = Result<DocumentId>> + 'a>;
 
 /// How many documents [`Source::visit`] passes at once, unless a source has a better number.
@@ -43,7 +39,6 @@ const DOCUMENTS_PER_VISIT: usize = 16;
 
 /// The direction in which entries are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Direction {
     /// From the lowest key to the highest.
     Ascending,
@@ -53,7 +48,6 @@ pub enum Direction {
 
 /// An index of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct SourceIndex {
     /// Its name.
     pub name: IndexName,
@@ -67,7 +61,6 @@ pub struct SourceIndex {
 
 /// What a source knows about some entries of an index without reading them all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Estimate {
     /// About how many entries there are.
     pub entries: u64,
@@ -77,11 +70,9 @@ pub struct Estimate {
 }
 
 /// A function that is called with several documents at a time, until it returns `Break`.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub type LookAtDocuments<'l> = dyn FnMut(&[ObjectRef<'_>]) -> Result<ControlFlow<()>> + 'l;
 
 /// Consecutive documents of a source, which any thread may read.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait Part: Send + Sync {
     /// Calls `look` with the documents in `_id` order.
     ///
@@ -95,7 +86,6 @@ pub trait Part: Send + Sync {
 }
 
 /// A snapshot of one database on one shard.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub trait Source: Send + 'static {
     /// The documents in `_id` order, beginning after the id `after`.
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a>;

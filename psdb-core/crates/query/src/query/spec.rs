@@ -29,10 +29,10 @@ pub struct QuerySpec {
     pub parameters: Parameters,
 }
 
+#[doc(hidden)]
 impl QuerySpec {
     /// Compiles the lambdas with the values of their parameters, and gives them the form in which
     /// they are sent.
-    #[doc(hidden)]
     pub fn compile(
         &mut self,
         programs: &Programs,
@@ -47,14 +47,12 @@ impl QuerySpec {
     }
 
     /// False if no lambda computes a text score.
-    #[doc(hidden)]
     pub fn may_score(&self) -> bool {
         let lambdas = [&self.filter, &self.sort, &self.select].into_iter().flatten();
         lambdas.map(Lambda::text).any(search::may_score)
     }
 
     /// About how many bytes the values of the parameters have.
-    #[doc(hidden)]
     pub fn parameter_bytes(&self) -> usize {
         let lambdas = [&self.filter, &self.sort, &self.select].into_iter().flatten();
         lambdas.map(|it| &it.parameters).chain([&self.parameters]).map(Parameters::size_bytes).sum()

@@ -45,7 +45,6 @@ pub enum TimeUnit {
 
 /// Why an expiry cannot rely on a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Unclear {
     /// A date or a time without an offset.
     NoZone,
@@ -106,13 +105,11 @@ impl FromStr for TimeUnit {
 }
 
 /// The time at `path`, if there is one.
-#[doc(hidden)]
 pub fn time_at(path: &FieldPath, unit: TimeUnit, document: ObjectRef<'_>) -> Option<Timestamp> {
     time_in(value_at(path, document)?, unit)
 }
 
 /// The value at `path`, which leads only through objects.
-#[doc(hidden)]
 pub fn value_at<'d>(path: &FieldPath, document: ObjectRef<'d>) -> Option<ValueRef<'d>> {
     path.names().try_fold(ValueRef::Object(document), |value, name| match value {
         ValueRef::Object(object) => object.get(name),
@@ -147,7 +144,6 @@ fn has_zone(time: &str) -> bool {
 }
 
 /// Why the value at `path` is unclear, unless it is clear or the document had it `before`.
-#[doc(hidden)]
 pub fn unclear_at(
     path: &FieldPath,
     unit: TimeUnit,
@@ -233,7 +229,6 @@ impl Unclear {
 }
 
 /// Computes the values of an index of these times, in milliseconds.
-#[doc(hidden)]
 pub fn compile(path: FieldPath, unit: TimeUnit) -> Compute {
     Compute(Arc::new(move |document| holding(Value::Int(time_at(&path, unit, document)?.0.into()))))
 }

@@ -41,7 +41,6 @@ const GENTLE_PAGES_PER_SYNC: usize = 16;
 
 /// What was written for a checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct CheckpointStats {
     /// The number of the checkpoint. The next one has the next number.
     pub generation: u64,
@@ -51,7 +50,6 @@ pub struct CheckpointStats {
 
 /// A checkpoint that was begun and has to be written.
 #[must_use = "a checkpoint that is not written stops its store"]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Checkpoint {
     pub(super) shared: Arc<Shared>,
     pub(super) generation: u64,
@@ -94,7 +92,6 @@ impl Checkpoint {
     /// # Errors
     ///
     /// As for [`Checkpoint::write`].
-    #[doc(hidden)]
     pub fn write_beside_log(self, entries: u64) -> Result<CheckpointStats, StorageError> {
         let pages_per_entry = self.pages.len().div_ceil(entries.max(1) as usize).max(1);
         self.write_with((GENTLE_PAGES_PER_SYNC * pages_per_entry).min(PAGES_PER_SYNC))
@@ -247,7 +244,6 @@ impl fmt::Debug for Checkpoint {
 /// A copy of the newest superblock over the older one, for a file that has no room for a
 /// checkpoint. It takes no room, and frees the pages and the log of the older checkpoint.
 #[must_use = "nothing is copied until this is written"]
-#[doc(hidden)]
 pub struct Mirror(pub(super) Arc<Shared>);
 
 impl Mirror {

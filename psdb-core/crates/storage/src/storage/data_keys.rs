@@ -17,6 +17,8 @@
 //!
 //! **See also:** `raft::home::key_rotation`, which encrypts the data of a node again.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,7 +74,6 @@ impl KeyFile {
 
 /// The key files of one directory. All methods block.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct DataKeys<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,

@@ -75,7 +75,6 @@ const LOCK_RETRY: Duration = Duration::from_millis(10);
 
 /// The node and the cluster that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Identity {
     /// The node's name.
     pub node: String,
@@ -102,7 +101,6 @@ impl Identity {
 
 /// An open data directory.
 #[derive(Clone)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Directory {
     env: Env,
     path: PathBuf,
@@ -117,7 +115,6 @@ pub struct Directory {
 
 /// What a directory is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum DirectoryKind {
     /// A node of a cluster. It reserves all space for a start on a full disk at once.
     Node,
@@ -157,98 +154,6 @@ impl Directory {
     /// has used it in a way that this one does not read, [`Error::Storage`] when the disk refuses.
     pub async fn open(env: &Env, path: &Path, node: &str) -> Result<Directory> {
         Directory::open_with(env, path, node, DirectoryKind::Node).await
-    }
-
-    /// As [`Directory::open`], for this kind of directory.
-    #[doc(hidden)]
-    pub async fn open_with(
-        env: &Env,
-        path: &Path,
-        node: &str,
-        kind: DirectoryKind,
-    ) -> Result<Directory> {
-        let env = &hold_directory(env, path).await?;
-        let deadline = env.instant() + LOCK_TIMEOUT;
-        let ((env, lock, identity), reserve) = loop {
-            let task_env = env.clone();
-            let place = path.to_owned();
-            let name = node.to_owned();
-            let opened = env.blocking(move || {
-                let opened = open(&task_env, &place, &name, kind)?;
-                Ok((opened, reserve_space(&task_env, &place, kind)))
-            });
-            match opened.await {
-                // The last process may be about to release it.
-                Err(Error::DirectoryInUse { .. }) if env.instant() < deadline => {
-                    env.sleep(LOCK_RETRY).await;
-                }
-                opened => break opened?,
-            }
-        };
-
-        env.spill_into(path);
-        Ok(Directory {
-            env,
-            path: path.to_owned(),
-            kind,
-            identity: Arc::new(Mutex::new(identity)),
-            lock: Arc::new(Mutex::new(Some(lock))),
-            write_lock: Arc::default(),
-            reserve_due: Arc::new(AtomicU64::new(reserve.due(0))),
-        })
-    }
-
-    /// Whether this is an embedded database, whose master and only worker share the directory.
-    #[doc(hidden)]
-    pub fn is_embedded(&self) -> bool {
-        self.kind == DirectoryKind::Embedded
-    }
-
-    /// Lets the reserve follow the data, now that the log has written `logged_bytes` since the
-    /// start, and renews one that a start has used. Most calls do nothing.
-    #[doc(hidden)]
-    pub async fn grow_reserve(&self, logged_bytes: u64) {
-        if logged_bytes >= self.reserve_due.load(Ordering::Relaxed) {
-            self.grow_reserve_now(logged_bytes).await;
-        }
-    }
-
-    /// As [`Directory::grow_reserve`], after a page file was added.
-    #[doc(hidden)]
-    pub async fn grow_reserve_now(&self, logged_bytes: u64) {
-        if self.reserve_due.load(Ordering::Relaxed) == Reserve::Complete.due(logged_bytes) {
-            return;
-        }
-        let env = self.env.clone();
-        let path = self.path.clone();
-        let kind = self.kind;
-        let reserve = self.env.blocking(move || reserve_space(&env, &path, kind)).await;
-        self.reserve_due.store(reserve.due(logged_bytes), Ordering::Relaxed);
-    }
-
-    /// Measures the files of the log and the page files.
-    #[doc(hidden)]
-    pub async fn data_bytes(&self) -> u64 {
-        let (disk, path) = (self.env.disk().clone(), self.path.clone());
-        self.env.blocking(move || data_bytes(&*disk, &path)).await
-    }
-
-    /// Whether its data are encrypted.
-    #[doc(hidden)]
-    pub fn is_encrypted(&self) -> bool {
-        self.env.disk().keyring().is_some()
-    }
-
-    /// Whether a rotation has added a data key that not all data have yet.
-    ///
-    /// # Errors
-    ///
-    /// The file of the keys is lost or damaged, so the directory would not open again.
-    #[doc(hidden)]
-    pub async fn is_rotating(&self) -> Result<bool, StorageError> {
-        let Some(keyring) = self.env.disk().keyring().cloned() else { return Ok(false) };
-        let (disk, path) = (self.env.disk().clone(), self.path.clone());
-        Ok(!self.env.blocking(move || DataKeys::of(&*disk, &path).is_settled(&keyring)).await?)
     }
 
     /// The node and the cluster that the directory belongs to.
@@ -317,8 +222,105 @@ impl Directory {
         }
     }
 
+    /// As [`Directory::write_note`]. The caller holds `write_lock`.
+    async fn write_locked<T: Serialize>(&self, name: &'static str, note: &T) -> Result<()> {
+        let env = self.env.clone();
+        let path = self.path.clone();
+        let bytes = frame::encode(note);
+        let written = self.env.blocking(move || write(&env, &path, name, &bytes));
+        let action = format!("write '{name}' in");
+        written.await.map_err(|error| failed(&action, &self.path, &error))
+    }
+}
+
+#[doc(hidden)]
+impl Directory {
+    /// As [`Directory::open`], for this kind of directory.
+    pub async fn open_with(
+        env: &Env,
+        path: &Path,
+        node: &str,
+        kind: DirectoryKind,
+    ) -> Result<Directory> {
+        let env = &hold_directory(env, path).await?;
+        let deadline = env.instant() + LOCK_TIMEOUT;
+        let ((env, lock, identity), reserve) = loop {
+            let task_env = env.clone();
+            let place = path.to_owned();
+            let name = node.to_owned();
+            let opened = env.blocking(move || {
+                let opened = open(&task_env, &place, &name, kind)?;
+                Ok((opened, reserve_space(&task_env, &place, kind)))
+            });
+            match opened.await {
+                // The last process may be about to release it.
+                Err(Error::DirectoryInUse { .. }) if env.instant() < deadline => {
+                    env.sleep(LOCK_RETRY).await;
+                }
+                opened => break opened?,
+            }
+        };
+
+        env.spill_into(path);
+        Ok(Directory {
+            env,
+            path: path.to_owned(),
+            kind,
+            identity: Arc::new(Mutex::new(identity)),
+            lock: Arc::new(Mutex::new(Some(lock))),
+            write_lock: Arc::default(),
+            reserve_due: Arc::new(AtomicU64::new(reserve.due(0))),
+        })
+    }
+
+    /// Whether this is an embedded database, whose master and only worker share the directory.
+    pub fn is_embedded(&self) -> bool {
+        self.kind == DirectoryKind::Embedded
+    }
+
+    /// Lets the reserve follow the data, now that the log has written `logged_bytes` since the
+    /// start, and renews one that a start has used. Most calls do nothing.
+    pub async fn grow_reserve(&self, logged_bytes: u64) {
+        if logged_bytes >= self.reserve_due.load(Ordering::Relaxed) {
+            self.grow_reserve_now(logged_bytes).await;
+        }
+    }
+
+    /// As [`Directory::grow_reserve`], after a page file was added.
+    pub async fn grow_reserve_now(&self, logged_bytes: u64) {
+        if self.reserve_due.load(Ordering::Relaxed) == Reserve::Complete.due(logged_bytes) {
+            return;
+        }
+        let env = self.env.clone();
+        let path = self.path.clone();
+        let kind = self.kind;
+        let reserve = self.env.blocking(move || reserve_space(&env, &path, kind)).await;
+        self.reserve_due.store(reserve.due(logged_bytes), Ordering::Relaxed);
+    }
+
+    /// Measures the files of the log and the page files.
+    pub async fn data_bytes(&self) -> u64 {
+        let (disk, path) = (self.env.disk().clone(), self.path.clone());
+        self.env.blocking(move || data_bytes(&*disk, &path)).await
+    }
+
+    /// Whether its data are encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        self.env.disk().keyring().is_some()
+    }
+
+    /// Whether a rotation has added a data key that not all data have yet.
+    ///
+    /// # Errors
+    ///
+    /// The file of the keys is lost or damaged, so the directory would not open again.
+    pub async fn is_rotating(&self) -> Result<bool, StorageError> {
+        let Some(keyring) = self.env.disk().keyring().cloned() else { return Ok(false) };
+        let (disk, path) = (self.env.disk().clone(), self.path.clone());
+        Ok(!self.env.blocking(move || DataKeys::of(&*disk, &path).is_settled(&keyring)).await?)
+    }
+
     /// Reads the note `name` of the directory.
-    #[doc(hidden)]
     pub async fn read_note<T>(&self, name: &'static str) -> Result<Option<T>>
     where
         T: DeserializeOwned + Send + 'static,
@@ -329,30 +331,18 @@ impl Directory {
     }
 
     /// Writes the note `name` durably, in place of the last one.
-    #[doc(hidden)]
     pub async fn write_note<T: Serialize>(&self, name: &'static str, note: &T) -> Result<()> {
         let _write_guard = self.write_lock.lock().await;
         self.write_locked(name, note).await
     }
 
     /// Removes the note `name` durably.
-    #[doc(hidden)]
     pub async fn remove_note(&self, name: &'static str) -> Result<()> {
         let disk = self.env.disk().clone();
         let path = self.path.clone();
         let remove = move || disk.remove(&path.join(name)).and_then(|()| disk.sync_dir(&path));
         let removed = self.env.blocking(remove).await;
         removed.map_err(|error| failed(&format!("remove '{name}' in"), &self.path, &error))
-    }
-
-    /// As [`Directory::write_note`]. The caller holds `write_lock`.
-    async fn write_locked<T: Serialize>(&self, name: &'static str, note: &T) -> Result<()> {
-        let env = self.env.clone();
-        let path = self.path.clone();
-        let bytes = frame::encode(note);
-        let written = self.env.blocking(move || write(&env, &path, name, &bytes));
-        let action = format!("write '{name}' in");
-        written.await.map_err(|error| failed(&action, &self.path, &error))
     }
 }
 
@@ -376,7 +366,6 @@ fn named_with_owner(path: &Path, refusal: &io::Error) -> String {
 }
 
 /// Creates a directory if necessary, and returns an environment that holds it.
-#[doc(hidden)]
 pub async fn hold_directory(env: &Env, path: &Path) -> Result<Env> {
     let task_env = env.clone();
     let path = path.to_owned();
@@ -448,7 +437,6 @@ fn open(env: &Env, path: &Path, node: &str, kind: DirectoryKind) -> Result<Opene
 }
 
 /// Checks the key of `env` for a directory, and changes nothing. See [`DataKeys::unlock`].
-#[doc(hidden)]
 pub fn keyring_of(env: &Env, path: &Path) -> Result<Option<Arc<Keyring>>, StorageError> {
     DataKeys::of(&**env.disk(), path).unlock(env.key(), has_data(env, path))
 }
@@ -465,7 +453,6 @@ fn has_data(env: &Env, path: &Path) -> bool {
 ///
 /// [`StorageError::NotDataDirectory`], [`StorageError::InUse`], [`StorageError::NewerFormat`],
 /// [`StorageError::WrongKey`], [`StorageError::Io`].
-#[doc(hidden)]
 pub fn lock_existing(env: &Env, path: &Path) -> Result<(Env, Box<dyn Send + Sync>), StorageError> {
     let env = env.holding(path).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => StorageError::NotDataDirectory { path: path.to_owned() },
@@ -489,7 +476,6 @@ pub fn lock_existing(env: &Env, path: &Path) -> Result<(Env, Box<dyn Send + Sync
 }
 
 /// Reads the note `name` of a directory that the caller has locked.
-#[doc(hidden)]
 pub fn read_note<T>(env: &Env, path: &Path, name: &str) -> Result<Option<T>>
 where
     T: DeserializeOwned,
@@ -498,14 +484,12 @@ where
 }
 
 /// Writes the note `name` durably into a directory that the caller has locked.
-#[doc(hidden)]
 pub fn write_note(env: &Env, path: &Path, name: &str, note: &impl Serialize) -> Result<()> {
     let written = write(env, path, name, &frame::encode(note));
     written.map_err(|error| failed(&format!("write '{name}' in"), path, &error))
 }
 
 /// Refuses a directory that was recognized as an outdated copy.
-#[doc(hidden)]
 pub fn check_not_discarded(env: &Env, path: &Path) -> Result<()> {
     let Some(reason) = read_note(env, path, DISCARDED)? else { return Ok(()) };
     Err(Error::WrongIdentity { path: path.display().to_string(), reason, stale: true })

@@ -15,7 +15,6 @@ use crate::types::{Error, Outcome};
 /// An error of the storage layer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum StorageError {
     /// The operating system refused an operation. Repair the cause, which is in `source`, and
     /// reopen the store. It is unknown whether the data that was being written is durable.
@@ -113,20 +112,17 @@ pub enum StorageError {
 
 impl StorageError {
     /// Returns the error for encrypted data in a directory without data keys.
-    #[doc(hidden)]
     pub fn lost_keys(path: &Path) -> StorageError {
         let reason = "it is encrypted, but the file 'data-keys' is missing";
         StorageError::WrongKey { path: path.to_owned(), reason }
     }
 
     /// Wraps an error of the system about `path`.
-    #[doc(hidden)]
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> StorageError {
         StorageError::Io { action, path: path.to_owned(), source: Arc::new(source) }
     }
 
     /// Returns the error for damage in `path`.
-    #[doc(hidden)]
     pub fn corrupt(path: &Path, offset: u64, reason: impl Into<String>) -> StorageError {
         StorageError::Corrupt { path: path.to_owned(), offset, reason: reason.into() }
     }
@@ -146,7 +142,6 @@ impl StorageError {
     }
 
     /// Returns the error for a damaged or newer frame that begins at `offset` in `path`.
-    #[doc(hidden)]
     pub fn frame(path: &Path, offset: u64, error: &FrameError) -> StorageError {
         let newer = match *error {
             FrameError::Version(frame::ENCRYPTED_VERSION) => Err(StorageError::lost_keys(path)),

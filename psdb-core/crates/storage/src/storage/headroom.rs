@@ -24,6 +24,8 @@
 //!
 //! **See also:** `raft::group::space::pacing`, which keeps deletions within the reserve.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,7 +54,6 @@ pub(super) fn is_scarce(disk: &dyn Disk, dir: &Path, bytes: u64) -> bool {
 
 /// Whether more than the *floor*, a quarter of the reserve, stays free and unclaimed after `bytes`
 /// more are written. A replica that catches up may use the reserve down to there.
-#[doc(hidden)]
 pub fn fits_above_floor(disk: &dyn Disk, dir: &Path, bytes: u64) -> bool {
     let bytes = bytes.saturating_add(disk.claimed().load(Ordering::Relaxed));
     let space = disk.space(dir).ok();
@@ -61,7 +62,6 @@ pub fn fits_above_floor(disk: &dyn Disk, dir: &Path, bytes: u64) -> bool {
 
 /// How much room the disk of a node had a moment ago.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct DiskRoom {
     /// What the system reports as free.
     pub unused_bytes: u64,
@@ -127,7 +127,6 @@ pub(super) struct Headroom {
 
 /// One part of a sum, such as the room that one page file will need and does not have yet.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Claim {
     all: Arc<AtomicU64>,
     own: AtomicU64,
@@ -168,7 +167,6 @@ impl Drop for Claim {
 
 /// The room into which one page file grows.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct FileRoom {
     headroom: Arc<Headroom>,
     claim: Claim,

@@ -17,7 +17,6 @@ use crate::storage::LOG_TARGET;
 
 /// Cuts up to `max_bytes` off the leftovers in `folder`. The caller holds the lock of the folder,
 /// and none of its files is in use.
-#[doc(hidden)]
 pub fn cut_leftovers(disk: &dyn Disk, folder: &Path, mut max_bytes: u64) {
     for name in disk.list(folder).unwrap_or_default() {
         let path = folder.join(name);

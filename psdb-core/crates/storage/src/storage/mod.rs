@@ -20,18 +20,14 @@
 //! 3. Damaged bytes are reported with file and offset. Their content is never guessed. They are cut
 //!    off only if they can only be the unacknowledged end of a log that was not closed.
 
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod error;
 pub mod memory_tree;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod store;
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod wal;
 
 mod checkpoint;
 mod data_keys;
 mod directory;
-#[doc(hidden)]
 pub mod encrypted_frame;
 mod foreign_files;
 mod freelist;

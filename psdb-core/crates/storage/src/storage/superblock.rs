@@ -48,7 +48,6 @@ const IS_ENCRYPTED: usize = 36;
 /// Where the record of an encrypted superblock is.
 const RECORD: Range<usize> = 40..NOTE_END + MapRoot::BYTES + Keyring::OVERHEAD_BYTES;
 /// The most bytes of a checkpoint's note.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub const MAX_NOTE_BYTES: usize = 4096;
 
 /// Where the superblock of a slot begins, in bytes.

@@ -68,9 +68,9 @@ pub struct TransactionFigures {
     pub prepared: u64,
 }
 
+#[doc(hidden)]
 impl Worker {
     /// The transactions of the shards that this worker leads.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn transactions(&self) -> TransactionFigures {
         let Transactions { committed, conflicts, recovered, .. } = &self.core.transactions;
         let [committed, conflicts, recovered] =

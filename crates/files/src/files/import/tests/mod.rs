@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use psdb_core::client::ClientOptions;
-use psdb_core::codec::frame;
-use psdb_core::protocol::Reply;
-use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
+use psdb_core::internal::codec::frame;
+use psdb_core::internal::protocol::Reply;
+use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
 
 use super::{Import, ImportEvent, ImportOptions, ImportSummary, OnConflict};
 use crate::files::{ColumnType, FileError, FileFormat};

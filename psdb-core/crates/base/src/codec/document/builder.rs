@@ -10,6 +10,8 @@
 //!
 //! **Not supported:** limits of size and nesting. `size` checks them.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::iter::empty;
 use std::ops::Range;
 
@@ -30,11 +32,9 @@ const SMALL_BYTES: usize = 64;
 
 /// An object with the same name twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DuplicateName(pub(crate) String);
 
 /// A document that is being written. Its outermost object is open from the start.
-#[doc(hidden)]
 pub struct Builder {
     bytes: Vec<u8>,
     /// The innermost open container.

@@ -27,6 +27,7 @@
 //! Invariant: this module reads only bytes that `validate` has checked, or that `builder` has
 //! written. An index out of bounds would be a bug there. It causes a panic, never a wrong answer.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
 #![allow(clippy::inline_always, reason = "a scan calls these for each document")]
 
 use std::cmp::Ordering::{Equal, Greater, Less};
@@ -69,7 +70,6 @@ pub enum ValueRef<'a> {
 }
 
 /// A value of [`ObjectRef::iter_bytes`].
-#[doc(hidden)]
 pub enum ValueOrBytes<'a> {
     /// The UTF-8 of a string.
     Text(&'a [u8]),
@@ -80,14 +80,12 @@ pub enum ValueOrBytes<'a> {
 /// An array inside an encoded document. Equality is equality of the encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArrayRef<'a> {
-    #[doc(hidden)]
     pub body: &'a [u8],
 }
 
 /// An object inside an encoded document. Equality includes the order of fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObjectRef<'a> {
-    #[doc(hidden)]
     pub body: &'a [u8],
 }
 
@@ -97,7 +95,6 @@ pub struct ObjectRef<'a> {
 ///
 /// It has no effect on results. So all places are equal, and a clone begins with 0.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Place(AtomicU32);
 
 impl Clone for Place {
@@ -128,7 +125,6 @@ pub(super) fn eight(bytes: &[u8]) -> [u8; 8] {
 /// Whether two byte strings are equal. For short ones, such as names, this is faster than `==`,
 /// which calls a function that also loads the memory behind them.
 #[inline(always)]
-#[doc(hidden)]
 pub fn are_equal(a: &[u8], b: &[u8]) -> bool {
     fn ends<const N: usize>(bytes: &[u8]) -> Option<(&[u8; N], &[u8; N])> {
         bytes.first_chunk().zip(bytes.last_chunk())
@@ -228,7 +224,6 @@ impl<'a> ObjectRef<'a> {
     /// place for each field needs one comparison instead of a search. This matters, because a scan
     /// spends most of its time on such searches.
     #[inline]
-    #[doc(hidden)]
     pub fn get_near(&self, name: &str, place: &Place) -> Option<ValueRef<'a>> {
         self.find_near(name, place).map(read_value)
     }
@@ -236,7 +231,6 @@ impl<'a> ObjectRef<'a> {
     /// The bytes of the string in the field called `name`. `None` if the field is missing or is not
     /// a string. Searches as [`ObjectRef::get_near`] does.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn text_near(&self, name: &str, place: &Place) -> Option<&'a [u8]> {
         let value = self.find_near(name, place)?;
         (value[0] == STRING).then(|| content(&value[1..]))
@@ -279,7 +273,6 @@ impl<'a> ObjectRef<'a> {
     }
 
     /// The index of the field called `name`.
-    #[doc(hidden)]
     pub fn index_of(&self, name: &str) -> Option<usize> {
         self.find(name).map(|(index, _)| index)
     }
@@ -333,7 +326,6 @@ impl<'a> ObjectRef<'a> {
 
     /// As [`ObjectRef::iter`], for a reader that checks UTF-8 itself. A name is its bytes, and so
     /// is a value that is a string.
-    #[doc(hidden)]
     pub fn iter_bytes(&self) -> impl Iterator<Item = (&'a [u8], ValueOrBytes<'a>)> {
         (0..self.len()).map(|index| match self.unread(index) {
             (name, [STRING, payload @ ..]) => (name, ValueOrBytes::Text(content(payload))),
@@ -349,7 +341,6 @@ impl<'a> ObjectRef<'a> {
     }
 
     /// The value of the first field, if it is called `name`.
-    #[doc(hidden)]
     pub fn first(&self, name: &str) -> Option<ValueRef<'a>> {
         self.at(0, name)
     }
@@ -385,7 +376,6 @@ const SHORT_FIELD_BYTES: usize = 40;
 /// 2. It reads each document at the offset in its own table, which is in the cache by then.
 ///
 /// Within a round no read depends on another, so the processor waits for all of them together.
-#[doc(hidden)]
 pub fn touch_fields<'d, 'p, D, P>(documents: impl Fn() -> D, places: impl Fn() -> P)
 where
     D: Iterator<Item = ObjectRef<'d>>,

@@ -100,7 +100,6 @@ impl EncodedDocument {
     }
 
     /// The bytes of a stored document up to its two times, which come last.
-    #[doc(hidden)]
     pub fn bytes_before_times(&self) -> &[u8] {
         &self.0[..self.0.len().saturating_sub(TIMES_BYTES)]
     }
@@ -112,7 +111,6 @@ impl EncodedDocument {
 
     /// False if it has neither `_id` nor a field that only PSDB sets. One look at the names of a
     /// small document is faster than a search for each of these.
-    #[doc(hidden)]
     pub fn may_have_metadata(&self) -> bool {
         let root = self.root();
         root.len() > FEW_FIELDS || (0..root.len()).any(|at| root.unread(at).0.starts_with(b"_"))
@@ -178,7 +176,6 @@ impl EncodedDocument {
 
     /// The next version of this stored document: its body is [merged](EncodedDocument::merged) with
     /// `patch`, which is a body too.
-    #[doc(hidden)]
     pub fn patched(&self, patch: &EncodedDocument, next: &Metadata) -> EncodedDocument {
         let old = self.root();
         let fields = 1..old.len() - RESERVED_FIELDS.len();

@@ -9,6 +9,8 @@
 //! - `metadata`: the fields that PSDB adds. `size`: the limits for documents.
 //! - `packed`: the shorter form in which trees store arrays of floats.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 mod builder;
 mod layout;
 mod metadata;
@@ -41,7 +43,7 @@ pub use size::too_large_to_store;
 /// ```
 /// # use psdb_core_base as psdb_core;
 /// use psdb_core::Limits;
-/// use psdb_core::codec::{EncodedDocument, ValueRef};
+/// use psdb_core::internal::codec::{EncodedDocument, ValueRef};
 ///
 /// let ada = EncodedDocument::from_json(br#"{"name": "Ada", "age": 36}"#, &Limits::DEFAULT)?;
 /// assert_eq!(ada.get("age"), Some(ValueRef::Int(36)));
@@ -52,7 +54,6 @@ pub use size::too_large_to_store;
 pub struct EncodedDocument(Bytes);
 
 /// The outermost object of a document, whose bytes must be valid.
-#[doc(hidden)]
 pub fn root_of(document: &[u8]) -> ObjectRef<'_> {
     ObjectRef { body: &document[1..] }
 }
@@ -102,7 +103,6 @@ impl EncodedDocument {
     }
 
     /// As [`EncodedDocument::from_value`], within the limits for documents.
-    #[doc(hidden)]
     pub fn within_limits(value: &Value) -> Result<Self> {
         let encoded = Self::from_value(value)?;
         encoded.check_nesting(None, &Limits::DEFAULT)?;
@@ -112,7 +112,6 @@ impl EncodedDocument {
 
     /// As [`EncodedDocument::from_value`], with at most 16 MiB of encoding. The entries of an index
     /// by a lambda depend on this limit, so it must not change.
-    #[doc(hidden)]
     pub fn from_fields(value: &Value) -> Result<Self> {
         let encoded = Self::from_value(value)?;
         if encoded.0.len() > Limits::DEFAULT.document_bytes {
@@ -137,32 +136,27 @@ impl EncodedDocument {
     }
 
     /// Checks bytes from outside as [`EncodedDocument::from_bytes`] does, without taking them.
-    #[doc(hidden)]
     pub fn check(bytes: &[u8]) -> Result<()> {
         validate::check(bytes).map_err(damaged)
     }
 
     /// Takes bytes that this process has checked, or that were checked when they were stored and
     /// whose checksum is still right. Reading a document from other bytes may panic.
-    #[doc(hidden)]
     pub fn from_verified(bytes: Bytes) -> Self {
         EncodedDocument(bytes)
     }
 
     /// A copy in memory of its own. A document that is kept for long must not hold a larger buffer.
-    #[doc(hidden)]
     pub fn detached(&self) -> Self {
         EncodedDocument(Bytes::copy_from_slice(&self.0))
     }
 
     /// As [`EncodedDocument::detached`], without a copy if it has memory of its own already.
-    #[doc(hidden)]
     pub fn into_detached(self) -> Self {
         if self.0.is_unique() { self } else { self.detached() }
     }
 
     /// A copy of the document whose outermost object this is.
-    #[doc(hidden)]
     pub fn copy_of(root: ObjectRef<'_>) -> Self {
         EncodedDocument([&[layout::VERSION], root.body].concat().into())
     }
@@ -172,7 +166,6 @@ impl EncodedDocument {
         &self.0
     }
 
-    #[doc(hidden)]
     pub fn into_bytes(self) -> Bytes {
         self.0
     }
@@ -211,7 +204,6 @@ impl EncodedDocument {
 
 impl ObjectRef<'_> {
     /// Checks the body of an object from outside.
-    #[doc(hidden)]
     pub fn check(body: &[u8]) -> Result<()> {
         validate::check_object(body, 0).map_err(damaged)
     }
@@ -227,13 +219,6 @@ impl Value {
         serde_ser::to_value(value).map_err(invalid)
     }
 
-    /// As [`Value::from_serialize`]. Also returns the name of the innermost newtype around the
-    /// whole value, with which a type can mark itself.
-    #[doc(hidden)]
-    pub fn from_marked<T: Serialize + ?Sized>(value: &T) -> Result<(Value, Option<&'static str>)> {
-        serde_ser::to_marked_value(value).map_err(invalid)
-    }
-
     /// Converts the value into any serde type, as `EncodedDocument::deserialize` does.
     ///
     /// # Errors
@@ -244,6 +229,15 @@ impl Value {
         let wrapped = Value::Object(vec![(String::new(), self)]);
         let encoded = EncodedDocument::from_value(&wrapped)?;
         serde_de::from_first_field(encoded.root()).map_err(invalid)
+    }
+}
+
+#[doc(hidden)]
+impl Value {
+    /// As [`Value::from_serialize`]. Also returns the name of the innermost newtype around the
+    /// whole value, with which a type can mark itself.
+    pub fn from_marked<T: Serialize + ?Sized>(value: &T) -> Result<(Value, Option<&'static str>)> {
+        serde_ser::to_marked_value(value).map_err(invalid)
     }
 }
 

@@ -25,14 +25,12 @@ const ITEM_BYTES: usize = 9;
 
 /// Whether a value of a tree has to be unpacked.
 #[inline]
-#[doc(hidden)]
 pub fn is_packed(stored: &[u8]) -> bool {
     stored.first() == Some(&PACKED_VERSION)
 }
 
 impl EncodedDocument {
     /// The packed form; `None` if the document has no array to pack.
-    #[doc(hidden)]
     pub fn packed(&self) -> Option<Vec<u8>> {
         let mut arrays = Vec::new();
         find_in_object(self.root(), &mut arrays);
@@ -53,7 +51,6 @@ impl EncodedDocument {
     }
 
     /// As [`EncodedDocument::from_bytes`], for a value of a tree.
-    #[doc(hidden)]
     pub fn from_stored(stored: Bytes) -> Result<Self> {
         if !is_packed(&stored) {
             return Self::from_bytes(stored);
@@ -63,7 +60,6 @@ impl EncodedDocument {
 
     /// As [`EncodedDocument::from_verified`], for a value of a tree.
     #[inline]
-    #[doc(hidden)]
     pub fn from_verified_stored(stored: Bytes) -> Self {
         if is_packed(&stored) {
             Self::from_verified_packed(&stored)
@@ -73,7 +69,6 @@ impl EncodedDocument {
     }
 
     /// The same, for a value that [`is_packed`].
-    #[doc(hidden)]
     pub fn from_verified_packed(stored: &[u8]) -> Self {
         EncodedDocument(unpack(stored).expect("stored documents were checked"))
     }

@@ -34,7 +34,6 @@ impl EncodedDocument {
     /// # Errors
     ///
     /// [`Error::InvalidDocument`] with the limit that is exceeded.
-    #[doc(hidden)]
     pub fn check_body(&self, before: Option<&EncodedDocument>, limits: &Limits) -> Result<()> {
         self.check_nesting(before, limits)?;
         self.check_sizes(before, limits)
@@ -92,7 +91,6 @@ impl EncodedDocument {
 }
 
 /// The error for a stored form of `size` bytes.
-#[doc(hidden)]
 pub fn too_large_to_store(size: &str, limits: &Limits) -> Error {
     invalid(format!(
         "it has {size} bytes in its stored form, the limit is {}; a number in an array takes 13 \

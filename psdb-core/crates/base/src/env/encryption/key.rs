@@ -23,9 +23,9 @@ struct Secret {
     stretched: OnceLock<(Salt, KeyBytes)>,
 }
 
+#[doc(hidden)]
 impl EncryptionKey {
     /// A key of any length. `reread` returns what its file has now, if it has one.
-    #[doc(hidden)]
     pub fn new(
         algorithms: &'static dyn Algorithms,
         bytes: Vec<u8>,
@@ -35,26 +35,22 @@ impl EncryptionKey {
         EncryptionKey(Arc::new(Secret { algorithms, bytes, reread, stretched }))
     }
 
-    #[doc(hidden)]
     pub fn algorithms(&self) -> &'static dyn Algorithms {
         self.0.algorithms
     }
 
     /// Whether both have the same secret.
-    #[doc(hidden)]
     pub fn is_same_as(&self, other: &EncryptionKey) -> bool {
         self.0.bytes == other.0.bytes
     }
 
     /// The key that has replaced this one in its file. This blocks.
-    #[doc(hidden)]
     pub fn successor(&self) -> Option<EncryptionKey> {
         let bytes = (self.0.reread)().filter(|bytes| *bytes != self.0.bytes)?;
         Some(EncryptionKey::new(self.0.algorithms, bytes, || None))
     }
 
     /// A keyring whose only key is derived from this one. This blocks.
-    #[doc(hidden)]
     pub fn keyring(&self, salt: &Salt) -> Keyring {
         let Secret { algorithms, bytes, stretched, .. } = &*self.0;
         let known = stretched.get().filter(|(known, _)| known == salt);

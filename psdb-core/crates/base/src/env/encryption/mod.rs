@@ -63,21 +63,21 @@ impl Env {
     pub fn with_key(self, key: EncryptionKey) -> Env {
         Env { algorithms: Some(key.algorithms()), key: Some(key), ..self }
     }
+}
 
+#[doc(hidden)]
+impl Env {
     /// The same environment, with encrypted temporary files.
-    #[doc(hidden)]
     pub fn with_algorithms(self, algorithms: &'static dyn Algorithms) -> Env {
         Env { algorithms: Some(algorithms), ..self }
     }
 
     /// The same environment for the files of one directory.
-    #[doc(hidden)]
     pub fn with_keyring(&self, keyring: Option<Arc<Keyring>>) -> Env {
         Env { disk: with_keyring(&self.disk, keyring), ..self.clone() }
     }
 
     /// The key of its directories.
-    #[doc(hidden)]
     pub fn key(&self) -> Option<&EncryptionKey> {
         self.key.as_ref()
     }

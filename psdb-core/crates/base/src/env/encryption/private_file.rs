@@ -36,10 +36,10 @@ impl Blocks {
     }
 }
 
+#[doc(hidden)]
 impl Env {
     /// Creates a file that is written only at its end, and read only through the result. It is
     /// encrypted if this environment has algorithms. This blocks.
-    #[doc(hidden)]
     pub fn create_private_file(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = self.disk.open(path, OpenMode::Create)?;
         let is_snapshot = path.extension().is_some();

@@ -28,7 +28,6 @@ thread_local! {
 
 impl SimDisk {
     /// Calls `observer` with each write of this thread to any simulated disk, from now on.
-    #[doc(hidden)]
     pub fn observe_writes(observer: WriteObserver) {
         OBSERVER.set(Some(observer));
     }

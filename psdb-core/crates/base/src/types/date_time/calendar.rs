@@ -7,7 +7,6 @@
 const DAYS_IN_400_YEARS: i64 = 146_097;
 
 /// The number of days in a month.
-#[doc(hidden)]
 pub fn days_in(year: i64, month: i64) -> i64 {
     let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     match month {
@@ -19,7 +18,6 @@ pub fn days_in(year: i64, month: i64) -> i64 {
 }
 
 /// The number of a day.
-#[doc(hidden)]
 pub fn number([year, month, day]: [i64; 3]) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
@@ -27,7 +25,6 @@ pub fn number([year, month, day]: [i64; 3]) -> i64 {
 }
 
 /// The year, month and day for the number of a day.
-#[doc(hidden)]
 pub fn day(number: i64) -> [i64; 3] {
     let era = number.div_euclid(DAYS_IN_400_YEARS);
     let of_era = number.rem_euclid(DAYS_IN_400_YEARS);

@@ -8,26 +8,22 @@
 //!
 //! **See also:** `query::eval::datetime`, the module that lambdas use.
 
-#[doc(hidden)]
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 pub mod calendar;
-#[doc(hidden)]
 pub mod reader;
 
 use std::fmt::Write as _;
 
 /// A second, in microseconds.
-#[doc(hidden)]
 pub const SECOND: i64 = 1_000_000;
 /// An hour, in microseconds.
-#[doc(hidden)]
 pub const HOUR: i64 = 3_600 * SECOND;
 /// A day, in microseconds.
-#[doc(hidden)]
 pub const DAY: i64 = 24 * HOUR;
 
 /// A point in time on a calendar, with or without an offset from UTC.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DateTime {
     pub year: i64,
     pub month: i64,
@@ -168,7 +164,6 @@ impl DateTime {
 }
 
 /// An offset such as `+01:00`, with seconds and microseconds if it has them.
-#[doc(hidden)]
 pub fn offset_text(offset: i64, colon: &str) -> String {
     let sign = if offset < 0 { '-' } else { '+' };
     let east = offset.abs();
@@ -183,7 +178,6 @@ pub fn offset_text(offset: i64, colon: &str) -> String {
 }
 
 /// The error of CPython for an offset of a day or more.
-#[doc(hidden)]
 pub fn offset_out_of_range(east: i128) -> Option<String> {
     (east.abs() >= DAY.into()).then(|| {
         format!(
@@ -195,7 +189,6 @@ pub fn offset_out_of_range(east: i128) -> Option<String> {
 }
 
 /// Python's `repr` of a `timedelta`.
-#[doc(hidden)]
 pub fn delta(microseconds: i128) -> String {
     let rest = microseconds.rem_euclid(DAY.into()) as i64;
     let parts = [

@@ -127,7 +127,6 @@ impl Reader<'_> {
 
 /// Reads the text of a date. As in CPython, what follows it is ignored if the text has the length
 /// of a date.
-#[doc(hidden)]
 pub fn read_date(text: &str) -> Option<DateTime> {
     let mut reader = Reader { rest: text.as_bytes() };
     let [year, month, day] = reader.date(&|reader, _| !reader.rest.is_empty())?;

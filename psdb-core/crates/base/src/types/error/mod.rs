@@ -625,46 +625,6 @@ fn at_offset(offset: u64) -> String {
 }
 
 impl Error {
-    /// A reply that does not belong to its request. It is a bug in `from`.
-    #[doc(hidden)]
-    pub fn unexpected_response(from: &str) -> Error {
-        Error::Internal {
-            reason: format!("{from} sent an unexpected response"),
-            outcome: Outcome::Unknown,
-        }
-    }
-
-    /// The end of a reader that would miss changes.
-    #[doc(hidden)]
-    pub fn feed_gap(cause: &str) -> Error {
-        Error::FeedGap { reason: format!("{cause}; to catch up, watch again with a snapshot") }
-    }
-
-    /// The end of a reader whose feed is not the one that the database has now.
-    #[doc(hidden)]
-    pub fn feed_replaced() -> Error {
-        Error::feed_gap("the database was deleted or restored since, or its feed was switched off")
-    }
-
-    /// The end of an attempt of a transaction.
-    #[doc(hidden)]
-    pub fn conflict(reason: &str) -> Error {
-        Error::TransactionConflict { reason: reason.to_owned() }
-    }
-
-    /// The conflict of a transaction whose reads are not known to be true any more.
-    #[doc(hidden)]
-    pub fn changed_meanwhile() -> Error {
-        Error::conflict("another write may have changed what it has read")
-    }
-
-    /// The end of a call that creates a unique index, when the index is gone.
-    #[doc(hidden)]
-    pub fn dropped_meanwhile() -> Error {
-        let reason = "another client has dropped it meanwhile".into();
-        Error::NotReady { what: "creating the unique index".into(), reason }
-    }
-
     /// The canonical class of this error.
     pub fn code(&self) -> Code {
         match self {
@@ -796,45 +756,6 @@ impl Error {
         }
     }
 
-    /// The same error with [`Outcome::Unknown`], for a write that may have been applied.
-    #[doc(hidden)]
-    pub fn unsettled(self) -> Error {
-        let outcome = Outcome::Unknown;
-        match self {
-            error if error.outcome() == outcome => error,
-            Error::Unavailable { what, reason, .. } => Error::Unavailable { what, reason, outcome },
-            Error::DeadlineExceeded { what, after, .. } => {
-                Error::DeadlineExceeded { what, after, outcome }
-            }
-            Error::Internal { reason, .. } => Error::Internal { reason, outcome },
-            error => Error::Unsettled { cause: Box::new(error) },
-        }
-    }
-
-    /// The refusal of a write whose idempotency key was used for an earlier database called `name`.
-    #[doc(hidden)]
-    pub fn key_of_deleted_database(name: &str) -> Error {
-        let reason = format!(
-            "this request id was used for an earlier database '{name}', which was deleted; give \
-             each write an id of its own"
-        );
-        Error::InvalidRequest { reason }
-    }
-
-    /// The same error with [`Outcome::NotApplied`], for a request that writes nothing.
-    #[doc(hidden)]
-    pub fn not_applied(self) -> Error {
-        let outcome = Outcome::NotApplied;
-        match self {
-            Error::Unavailable { what, reason, .. } => Error::Unavailable { what, reason, outcome },
-            Error::DeadlineExceeded { what, after, .. } => {
-                Error::DeadlineExceeded { what, after, outcome }
-            }
-            Error::Internal { reason, .. } => Error::Internal { reason, outcome },
-            error => error,
-        }
-    }
-
     /// Whether the same request may succeed when it is simply tried again.
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -922,5 +843,78 @@ impl Error {
     /// Whether no node that could answer was reached in time.
     pub fn is_unavailable(&self) -> bool {
         matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
+    }
+}
+
+#[doc(hidden)]
+impl Error {
+    /// A reply that does not belong to its request. It is a bug in `from`.
+    pub fn unexpected_response(from: &str) -> Error {
+        Error::Internal {
+            reason: format!("{from} sent an unexpected response"),
+            outcome: Outcome::Unknown,
+        }
+    }
+
+    /// The end of a reader that would miss changes.
+    pub fn feed_gap(cause: &str) -> Error {
+        Error::FeedGap { reason: format!("{cause}; to catch up, watch again with a snapshot") }
+    }
+
+    /// The end of a reader whose feed is not the one that the database has now.
+    pub fn feed_replaced() -> Error {
+        Error::feed_gap("the database was deleted or restored since, or its feed was switched off")
+    }
+
+    /// The end of an attempt of a transaction.
+    pub fn conflict(reason: &str) -> Error {
+        Error::TransactionConflict { reason: reason.to_owned() }
+    }
+
+    /// The conflict of a transaction whose reads are not known to be true any more.
+    pub fn changed_meanwhile() -> Error {
+        Error::conflict("another write may have changed what it has read")
+    }
+
+    /// The end of a call that creates a unique index, when the index is gone.
+    pub fn dropped_meanwhile() -> Error {
+        let reason = "another client has dropped it meanwhile".into();
+        Error::NotReady { what: "creating the unique index".into(), reason }
+    }
+
+    /// The same error with [`Outcome::Unknown`], for a write that may have been applied.
+    pub fn unsettled(self) -> Error {
+        let outcome = Outcome::Unknown;
+        match self {
+            error if error.outcome() == outcome => error,
+            Error::Unavailable { what, reason, .. } => Error::Unavailable { what, reason, outcome },
+            Error::DeadlineExceeded { what, after, .. } => {
+                Error::DeadlineExceeded { what, after, outcome }
+            }
+            Error::Internal { reason, .. } => Error::Internal { reason, outcome },
+            error => Error::Unsettled { cause: Box::new(error) },
+        }
+    }
+
+    /// The refusal of a write whose idempotency key was used for an earlier database called `name`.
+    pub fn key_of_deleted_database(name: &str) -> Error {
+        let reason = format!(
+            "this request id was used for an earlier database '{name}', which was deleted; give \
+             each write an id of its own"
+        );
+        Error::InvalidRequest { reason }
+    }
+
+    /// The same error with [`Outcome::NotApplied`], for a request that writes nothing.
+    pub fn not_applied(self) -> Error {
+        let outcome = Outcome::NotApplied;
+        match self {
+            Error::Unavailable { what, reason, .. } => Error::Unavailable { what, reason, outcome },
+            Error::DeadlineExceeded { what, after, .. } => {
+                Error::DeadlineExceeded { what, after, outcome }
+            }
+            Error::Internal { reason, .. } => Error::Internal { reason, outcome },
+            error => error,
+        }
     }
 }

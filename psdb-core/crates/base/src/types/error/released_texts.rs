@@ -14,7 +14,6 @@ use std::fmt::Display;
 use super::Error;
 
 /// The `limit` of a query that ended because its node stops, or because its client is gone.
-#[doc(hidden)]
 pub const CANCELLED: &str = "the query was cancelled";
 const NO_ROOM: &str = "the cursors on ";
 const TOO_LONG: &str = "it took more than ";
@@ -32,7 +31,6 @@ const THIS_DATABASE: &str = "this database";
 
 /// A failure that shares its variant of [`Error`] with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Case {
     /// A query has ended because its node stops, or because its client is gone.
     Cancelled,
@@ -54,8 +52,20 @@ pub enum Case {
 }
 
 impl Error {
+    /// The new address of a database that has refused a write because it has migrated to another
+    /// cluster. A client never connects there by itself.
+    pub fn new_address(&self) -> Option<&str> {
+        match self {
+            Error::NotReady { reason, .. } => reason.strip_prefix(MOVED),
+            Error::Unsettled { cause } | Error::PartlyDone { cause, .. } => cause.new_address(),
+            _ => None,
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Error {
     /// Which of the cases of its variant this is, if the variant has several.
-    #[doc(hidden)]
     pub fn case(&self) -> Option<Case> {
         Some(match self {
             Error::QueryLimit { limit } if limit == CANCELLED => Case::Cancelled,
@@ -77,14 +87,12 @@ impl Error {
     }
 
     /// [`Case::Cancelled`].
-    #[doc(hidden)]
     pub fn cancelled() -> Error {
         Error::QueryLimit { limit: CANCELLED.into() }
     }
 
     /// [`Case::NoRoomForResults`]. It is not [`Error::Overloaded`], which clients retry: each retry
     /// would compute all results again.
-    #[doc(hidden)]
     pub fn no_room_for_results(node: &dyn Display, bytes: u64, limit: u64) -> Error {
         let limit = format!(
             "{NO_ROOM}{node} would keep {bytes} bytes of results, the limit is {limit}; narrow the \
@@ -94,26 +102,22 @@ impl Error {
     }
 
     /// [`Case::TransactionTimeout`]. `time` continues "it took more than".
-    #[doc(hidden)]
     pub fn transaction_timeout(time: &str) -> Error {
         Error::TransactionLimit { limit: format!("{TOO_LONG}{time}") }
     }
 
     /// [`Case::Unclaimed`].
-    #[doc(hidden)]
     pub fn unclaimed() -> Error {
         let reason = "it needs a client of release 0.1.2 or later".into();
         Error::NotReady { what: UNCLAIMED.into(), reason }
     }
 
     /// Whether this is [`Case::Unclaimed`].
-    #[doc(hidden)]
     pub fn is_unclaimed(&self) -> bool {
         self.case() == Some(Case::Unclaimed)
     }
 
     /// [`Case::Resharded`].
-    #[doc(hidden)]
     pub fn resharded() -> Error {
         let reason = "it was resharded; send the request again. A client of release 0.1.2 does not \
                       follow: build its program with a later release";
@@ -121,43 +125,28 @@ impl Error {
     }
 
     /// Whether this is [`Case::Resharded`].
-    #[doc(hidden)]
     pub fn is_resharded(&self) -> bool {
         self.case() == Some(Case::Resharded)
     }
 
     /// [`Case::Fenced`].
-    #[doc(hidden)]
     pub fn fenced() -> Error {
         let (what, reason) = (THIS_DATABASE.into(), FENCED.into());
         Error::Unavailable { what, reason, outcome: super::Outcome::NotApplied }
     }
 
     /// The refusal of a write by a database that has migrated to `address`.
-    #[doc(hidden)]
     pub fn moved(address: &str) -> Error {
         let what = format!("changing {THIS_DATABASE}");
         Error::NotReady { what, reason: format!("{MOVED}{address}") }
     }
 
-    /// The new address of a database that has refused a write because it has migrated to another
-    /// cluster. A client never connects there by itself.
-    pub fn new_address(&self) -> Option<&str> {
-        match self {
-            Error::NotReady { reason, .. } => reason.strip_prefix(MOVED),
-            Error::Unsettled { cause } | Error::PartlyDone { cause, .. } => cause.new_address(),
-            _ => None,
-        }
-    }
-
     /// [`Case::KeyOfAnotherWrite`].
-    #[doc(hidden)]
     pub fn key_of_another_write() -> Error {
         Error::InvalidRequest { reason: OTHER_WRITE.into() }
     }
 
     /// Puts `prefix`, which names a step of a pipeline, in front of a text that has no step yet.
-    #[doc(hidden)]
     pub fn in_step(mut self, prefix: &str) -> Error {
         if let Error::QueryLimit { limit: text }
         | Error::InvalidRequest { reason: text }
@@ -172,7 +161,6 @@ impl Error {
     }
 
     /// The position of the step of a pipeline that is not valid, from 0.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn invalid_step(&self) -> Option<usize> {
         let (Error::InvalidRequest { reason: text } | Error::InvalidQuery { message: text, .. }) =
             self
@@ -184,7 +172,6 @@ impl Error {
     }
 
     /// The same error of a JSON document, for one that has `lines` other lines before it.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn below_lines(self, lines: u64) -> Error {
         let Error::InvalidDocument { reason } = self else { return self };
         let moved = reason.rsplit_once("(line ").and_then(|(text, place)| {
@@ -195,14 +182,12 @@ impl Error {
     }
 
     /// The refusal of a handshake, which a node sends as text only.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn refused_handshake(text: &str) -> Error {
         let reason = text.strip_prefix("access refused: ").unwrap_or(text).to_owned();
         Error::Unauthenticated { reason }
     }
 
     /// Names the database in a missing permission. `name` learns whether that is one to read.
-    #[doc(hidden)]
     pub fn naming_database(self, name: &dyn Fn(bool) -> String) -> Error {
         let Error::PermissionDenied { user, action } = self else { return self };
         let action = action.replace(THIS_DATABASE, &name(action.starts_with("read")));

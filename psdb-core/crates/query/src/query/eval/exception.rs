@@ -10,7 +10,6 @@ use crate::types::PyError;
 
 /// Why the evaluation of a lambda on a document ended without a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum EvalError {
     /// The lambda raised an exception, as Python would.
     Raised(PyError),

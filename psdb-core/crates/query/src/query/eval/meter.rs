@@ -29,7 +29,6 @@ const MAX_CHUNK_BYTES: usize = 16 << 10;
 
 /// The budgets of one query on one shard.
 #[derive(Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Meter {
     /// The steps that are left of the present slice.
     slice: Cell<u64>,
@@ -84,14 +83,12 @@ impl Meter {
 
     /// Lets scans use these cores.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_cores(self, cores: Cores) -> Meter {
         Meter { cores, ..self }
     }
 
     /// Says whether a document on which a filter exceeds a limit is skipped, as after an exception.
     #[must_use]
-    #[doc(hidden)]
     pub fn skipping_costly(self, skips: bool) -> Meter {
         self.skips_costly.set(skips);
         self
@@ -116,7 +113,6 @@ impl Meter {
     }
 
     /// Whether the query may read any number of documents.
-    #[doc(hidden)]
     pub fn may_scan(&self) -> bool {
         self.max_documents == u64::MAX
     }
@@ -180,7 +176,6 @@ impl Meter {
     }
 
     /// The number of steps that the query has taken.
-    #[doc(hidden)]
     pub fn spent(&self) -> u64 {
         QUERY_FUEL - self.query_steps.get() - self.slice.get()
     }

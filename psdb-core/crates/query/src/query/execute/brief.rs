@@ -6,6 +6,8 @@
 //! enough, only this time is lost: the caller starts it again where it may take as long as it
 //! needs.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use super::executor::{Execution, Found, Skipped, count_within};
 use crate::query::plan::point;
 use crate::query::{Asked, ByPurpose, Meter, Program, Source};
@@ -23,50 +25,38 @@ const MAX_VALUE_BYTES: usize = 4 << 10;
 
 /// A query that may be brief.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Brief<'q> {
-    #[doc(hidden)]
     pub asked: Asked<'q>,
     /// Only results after this key and id are returned.
-    #[doc(hidden)]
     pub after: Option<(&'q Option<Value>, &'q DocumentId)>,
-    #[doc(hidden)]
     pub deny_full_scan: bool,
     /// Whether only the number of documents is needed.
-    #[doc(hidden)]
     pub is_count: bool,
 }
 
 /// The whole answer to a [`Brief`] query.
 #[derive(Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct BriefAnswer {
     /// The results, unless they were counted. They may share pages with their source.
-    #[doc(hidden)]
     pub found: Vec<Found>,
-    #[doc(hidden)]
     pub count: u64,
-    #[doc(hidden)]
     pub skipped: Skipped,
 }
 
 impl<'q> Brief<'q> {
     /// The count of the documents that match `filter`, or of all.
-    #[doc(hidden)]
     pub fn count(filter: Option<&'q Program>, deny_full_scan: bool) -> Brief<'q> {
         let asked = Asked { filter, ..Asked::default() };
         Brief { asked, after: None, deny_full_scan, is_count: true }
     }
 
     /// Whether lambdas with `value_bytes` bytes of values are short enough for a brief query.
-    #[doc(hidden)]
     pub fn allows(texts: ByPurpose<Option<&str>>, value_bytes: usize) -> bool {
         let is_short = |text: &str| text.len() <= MAX_TEXT_BYTES;
         texts.into_iter().flatten().all(is_short) && value_bytes <= MAX_VALUE_BYTES
     }
 
     /// The answer, if it is ready within the budget.
-    #[doc(hidden)]
     pub fn run<S: Source>(&self, source: S) -> Option<Result<BriefAnswer>> {
         match self.answer(source) {
             // The budget is used up. Or it is another limit, which the query reaches again later.

@@ -25,7 +25,6 @@ pub enum Among {
 /// # Errors
 ///
 /// [`crate::Error::QueryLimit`] when the plan exceeds a limit of `meter`.
-#[doc(hidden)]
 pub fn candidates<'a, S: Source>(
     source: &'a S,
     filter: &Program,

@@ -32,7 +32,6 @@ use remaining_filter::residual;
 
 /// A query that is to be explained.
 #[derive(Clone, Copy, Debug, Default)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Asked<'q> {
     /// The lambda that selects documents.
     pub filter: Option<&'q Program>,
@@ -64,7 +63,6 @@ impl<'q> Asked<'q> {
 /// # Errors
 ///
 /// The errors of counting the entries of indexes.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
     let query = &query.with_constants();
     let chosen = choose(source, query.plan_request())?;
@@ -77,7 +75,6 @@ pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
 /// # Errors
 ///
 /// The errors of running the query.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn analyze<S: Source>(
     source: S,
     query: &Asked<'_>,
@@ -87,7 +84,6 @@ pub fn analyze<S: Source>(
 }
 
 /// As [`analyze`]. A sort may spill into the temporary files of `env`.
-#[doc(hidden)]
 pub fn analyze_spilling<S: Source>(
     source: S,
     query: &Asked<'_>,

@@ -53,54 +53,6 @@ pub struct PlanTree {
 }
 
 impl PlanTree {
-    /// A step without facts and inputs.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn new(step: &str, text: impl Into<String>) -> PlanTree {
-        PlanTree { step: step.to_owned(), text: text.into(), facts: Vec::new(), inputs: Vec::new() }
-    }
-
-    /// Adds a fact to the step.
-    #[must_use]
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn fact(mut self, name: &str, value: Value) -> PlanTree {
-        self.facts.push((name.to_owned(), value));
-        self
-    }
-
-    /// Adds steps from which this one takes its documents.
-    #[must_use]
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn over(mut self, inputs: impl IntoIterator<Item = PlanTree>) -> PlanTree {
-        self.inputs.extend(inputs);
-        self
-    }
-
-    /// Whether the other tree has the same steps. Facts are not compared.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn has_steps_of(&self, other: &PlanTree) -> bool {
-        let mut inputs = self.inputs.iter().zip(&other.inputs);
-        self.step == other.step
-            && self.text == other.text
-            && self.inputs.len() == other.inputs.len()
-            && inputs.all(|(ours, theirs)| ours.has_steps_of(theirs))
-    }
-
-    /// Adds the estimates of another tree that has the same steps.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn add_estimates(&mut self, other: &PlanTree) {
-        for (name, value) in &mut self.facts {
-            let theirs = other.facts.iter().find(|(known, _)| known == name);
-            if let (Value::Int(ours), Some((_, Value::Int(theirs)))) = (value, theirs)
-                && name.starts_with(ESTIMATED)
-            {
-                *ours += theirs;
-            }
-        }
-        for (input, theirs) in self.inputs.iter_mut().zip(&other.inputs) {
-            input.add_estimates(theirs);
-        }
-    }
-
     /// The first step of this kind, if there is one.
     pub fn find(&self, step: &str) -> Option<&PlanTree> {
         if self.step == step {
@@ -144,6 +96,52 @@ impl PlanTree {
             input.write(f, &format!("{rest}{branch}"), &format!("{rest}{line}"))?;
         }
         Ok(())
+    }
+}
+
+#[doc(hidden)]
+impl PlanTree {
+    /// A step without facts and inputs.
+    pub fn new(step: &str, text: impl Into<String>) -> PlanTree {
+        PlanTree { step: step.to_owned(), text: text.into(), facts: Vec::new(), inputs: Vec::new() }
+    }
+
+    /// Adds a fact to the step.
+    #[must_use]
+    pub fn fact(mut self, name: &str, value: Value) -> PlanTree {
+        self.facts.push((name.to_owned(), value));
+        self
+    }
+
+    /// Adds steps from which this one takes its documents.
+    #[must_use]
+    pub fn over(mut self, inputs: impl IntoIterator<Item = PlanTree>) -> PlanTree {
+        self.inputs.extend(inputs);
+        self
+    }
+
+    /// Whether the other tree has the same steps. Facts are not compared.
+    pub fn has_steps_of(&self, other: &PlanTree) -> bool {
+        let mut inputs = self.inputs.iter().zip(&other.inputs);
+        self.step == other.step
+            && self.text == other.text
+            && self.inputs.len() == other.inputs.len()
+            && inputs.all(|(ours, theirs)| ours.has_steps_of(theirs))
+    }
+
+    /// Adds the estimates of another tree that has the same steps.
+    pub fn add_estimates(&mut self, other: &PlanTree) {
+        for (name, value) in &mut self.facts {
+            let theirs = other.facts.iter().find(|(known, _)| known == name);
+            if let (Value::Int(ours), Some((_, Value::Int(theirs)))) = (value, theirs)
+                && name.starts_with(ESTIMATED)
+            {
+                *ours += theirs;
+            }
+        }
+        for (input, theirs) in self.inputs.iter_mut().zip(&other.inputs) {
+            input.add_estimates(theirs);
+        }
     }
 }
 

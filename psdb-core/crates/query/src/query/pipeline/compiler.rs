@@ -4,6 +4,8 @@
 //! compiled. Compiling stops at the first one that is not known. The client runs that pipeline, and
 //! compiles again. The statistics of text scores come in the same way.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -39,7 +41,6 @@ const MAX_LAMBDA_BYTES: usize = 16 << 20;
 const MAX_NAME_BYTES: usize = 1 << 10;
 
 /// What compiling needs besides the steps.
-#[doc(hidden)]
 pub struct Surroundings<'s> {
     pub programs: &'s Programs,
     /// It has the seeds that are missing.
@@ -54,7 +55,6 @@ pub struct Surroundings<'s> {
 }
 
 /// How far a pipeline is compiled.
-#[doc(hidden)]
 pub enum Compiled {
     Whole(Plan),
     /// The only result of this pipeline is needed, or the only field of that.
@@ -100,13 +100,13 @@ struct Documents {
     set: Vec<String>,
 }
 
+#[doc(hidden)]
 impl PipelineSpec {
     /// Compiles it.
     ///
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] and [`Error::InvalidQuery`], which name the step.
-    #[doc(hidden)]
     pub fn compile(&self, surroundings: &Surroundings<'_>) -> Result<Compiled> {
         let steps = all_steps(&self.steps).count();
         if steps > MAX_STEPS {

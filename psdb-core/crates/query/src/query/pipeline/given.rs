@@ -2,6 +2,8 @@
 //!
 //! The place of each is its position.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::fmt;
 
 use super::row::Row;
@@ -15,7 +17,6 @@ const PAGE_RESULTS: u64 = 4_096;
 
 /// The results of a first step that are still to come.
 #[derive(Clone)]
-#[doc(hidden)]
 pub enum Given {
     Values { records: Records, count: u64 },
     Range { next: i128, end: i128, step: i128, name: Option<String> },
@@ -23,7 +24,6 @@ pub enum Given {
 
 /// Turns results into records, each with a higher place than the one before.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Numbering {
     count: u64,
     builders: [Builder; 2],

@@ -13,7 +13,6 @@ use crate::query::{EvalError, Lambda, Meter};
 use crate::types::{Error, Result, Value};
 
 /// The most bytes of a [`Table`].
-#[doc(hidden)]
 pub const JOIN_BYTES: usize = 64 << 20;
 /// About how many bytes a key or a document takes besides its own.
 const OVERHEAD_BYTES: usize = 64;
@@ -25,7 +24,6 @@ static ANY_DOCUMENT: LazyLock<EncodedDocument> = LazyLock::new(|| {
 
 /// Documents by key. Those of one key are in the order in which they were added.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct Table {
     documents: HashMap<Box<[u8]>, Vec<EncodedDocument>>,
     bytes: usize,

@@ -7,6 +7,8 @@
 //! Each [`Unseen`] begins with all fields of its step, and loses one when a row has it. So most
 //! steps have nothing to look for after their first row.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use serde::{Deserialize, Serialize};
 
 use crate::codec::ValueRef;
@@ -23,7 +25,6 @@ pub(super) type Names = Vec<String>;
 
 /// What the rows of one step have shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Unseen {
     pub step: u8,
     /// The fields that it names and that no row has had.

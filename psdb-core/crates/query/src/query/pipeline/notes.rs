@@ -1,5 +1,7 @@
 //! The notes of a pipeline that has run: what explains a total of 0, or a join without results.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use super::named_fields::{LISTS, NUMBERS, OBJECTS, TEXTS, Unseen, kind_of};
 use super::plan::{Plan, Planned};
 use super::report::Report;
@@ -10,7 +12,6 @@ use crate::query::{Lambda, lambda};
 use crate::types::{FieldPath, read_field_path};
 
 /// What the notes need to know of a pipeline.
-#[doc(hidden)]
 pub struct Noting {
     labels: Vec<Label>,
     joins: Vec<JoinedField>,
@@ -18,7 +19,6 @@ pub struct Noting {
 
 /// The other side of a join.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct JoinedField {
     label: Label,
     pub database: String,

@@ -6,6 +6,8 @@
 //!
 //! In all three cases the planner of queries chooses how the documents are found.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
@@ -35,19 +37,14 @@ const PAGE_RECORDS: u64 = 2_000;
 
 /// The first steps of a pipeline, as each shard gets them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct ShardPart {
-    #[doc(hidden)]
     pub segment: Segment,
     /// Documents that are left out, in order: a transaction has written them.
-    #[doc(hidden)]
     pub hidden: Vec<DocumentId>,
-    #[doc(hidden)]
     pub deny_full_scan: bool,
 }
 
 /// A [`ShardPart`] that runs.
-#[doc(hidden)]
 pub struct PartRun<S: Source> {
     segment: Segment,
     job: Job,
@@ -73,7 +70,6 @@ struct Stream<S: Source> {
 impl ShardPart {
     /// The text of its filter and of the lambda after that, with their parameters. For a strict
     /// part, documents on which the filter raises count too.
-    #[doc(hidden)]
     pub fn reads(&self) -> ([Option<&str>; 2], Bindings, bool) {
         let calls = [self.segment.filter(), self.segment.first_after_filter()];
         let [filter, next] = calls.map(|call| call.map(|it| it.values.clone()).unwrap_or_default());
@@ -82,7 +78,6 @@ impl ShardPart {
     }
 
     /// About how many bytes it takes in a message.
-    #[doc(hidden)]
     pub fn size_bytes(&self) -> usize {
         let steps = self.segment.steps.iter().map(|(_, action)| match action {
             super::Action::Join(join) => join.documents.iter().map(bytes::Bytes::len).sum(),
@@ -92,7 +87,6 @@ impl ShardPart {
     }
 
     /// How the documents of `source` would be found.
-    #[doc(hidden)]
     pub fn explain<S: Source>(mut self, source: &S, programs: &Programs) -> Result<PlanTree> {
         self.segment.compile(programs, &Meter::default())?;
         if let Some(index) = self.counting_index(source)
@@ -114,7 +108,6 @@ impl ShardPart {
     }
 
     /// Begins to run on the documents of `source`. This blocks.
-    #[doc(hidden)]
     pub fn begin<S: Source>(
         mut self,
         source: S,

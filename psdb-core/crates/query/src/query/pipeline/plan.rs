@@ -3,6 +3,8 @@
 //! **See also:** `compiler`, which makes them, and `client::pipeline`, which decides how each join
 //! finds its documents.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::collections::VecDeque;
 
 use super::given::Given;
@@ -11,7 +13,6 @@ use crate::query::{Lambda, PlanTree};
 
 /// The compiled steps of a pipeline that are not part of a segment yet.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Plan {
     pub steps: VecDeque<(Label, Planned)>,
     pub strict: bool,
@@ -19,7 +20,6 @@ pub struct Plan {
 
 /// A compiled step. A sample is a shuffle and a limit.
 #[derive(Clone)]
-#[doc(hidden)]
 pub enum Planned {
     Action(Action),
     End(End),
@@ -32,7 +32,6 @@ pub enum Planned {
 
 /// A compiled pipeline within a step.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Branch {
     pub database: String,
     pub plan: Plan,

@@ -1,5 +1,7 @@
 //! What the steps of a pipeline have counted, on the shards and in the client.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use serde::{Deserialize, Serialize};
 
 use super::named_fields::Unseen;
@@ -7,18 +9,14 @@ use crate::types::DocumentId;
 
 /// The counts of some steps. Those of other steps, and of other shards, can be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Report {
     /// On how many results a lambda raised an exception.
-    #[doc(hidden)]
     pub skipped: u64,
     /// The first of them, with its step and the exception.
-    #[doc(hidden)]
     pub first_skipped: Option<(DocumentId, String)>,
     /// How many results each step has returned, by its number.
     results: Vec<u64>,
     /// How many bytes were written to temporary files.
-    #[doc(hidden)]
     pub spilled_bytes: u64,
     /// What each step that has had rows has shown.
     unseen: Vec<Unseen>,
@@ -30,7 +28,6 @@ pub struct Report {
 impl Report {
     /// Counts results of the step with this number.
     #[inline]
-    #[doc(hidden)]
     pub fn count(&mut self, step: u8, results: u64) {
         let step = usize::from(step);
         if self.results.len() <= step {
@@ -39,30 +36,25 @@ impl Report {
         self.results[step] = self.results[step].saturating_add(results);
     }
 
-    #[doc(hidden)]
     pub fn results_of(&self, step: u8) -> u64 {
         self.results.get(usize::from(step)).copied().unwrap_or(0)
     }
 
-    #[doc(hidden)]
     pub fn unseen(&self) -> &[Unseen] {
         &self.unseen
     }
 
-    #[doc(hidden)]
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
 
     /// Adds the counts and the notes of a pipeline within a step, whose steps have other numbers.
-    #[doc(hidden)]
     pub fn add_inner(&mut self, inner: &Report, notes: &[String]) {
         let (results, unseen, notes) = (Vec::new(), Vec::new(), notes.to_vec());
         self.add_later(&Report { results, unseen, notes, ..inner.clone() });
     }
 
     /// Adds what further rows of a step have shown.
-    #[doc(hidden)]
     pub fn add_unseen(&mut self, more: &Unseen) {
         let at = self.unseen.partition_point(|known| known.step < more.step);
         match self.unseen.get_mut(at).filter(|known| known.step == more.step) {
@@ -77,7 +69,6 @@ impl Report {
     }
 
     /// Adds the counts of the same steps on other documents.
-    #[doc(hidden)]
     pub fn add(&mut self, other: &Report) {
         if other.first_skipped.as_ref().is_some_and(|(id, _)| self.is_first(id.as_str())) {
             self.first_skipped = None;
@@ -86,7 +77,6 @@ impl Report {
     }
 
     /// Adds the counts of later steps.
-    #[doc(hidden)]
     pub fn add_later(&mut self, later: &Report) {
         self.skipped = self.skipped.saturating_add(later.skipped);
         self.spilled_bytes = self.spilled_bytes.saturating_add(later.spilled_bytes);

@@ -210,7 +210,6 @@ pub(super) fn with_only<'b>(
 }
 
 /// The result in the value of a record.
-#[doc(hidden)]
 pub fn value_of(bytes: &[u8]) -> Result<Value> {
     match bytes.split_first() {
         Some((&OBJECT, body)) => Some(ValueRef::Object(ObjectRef { body }).to_value()),
@@ -222,7 +221,6 @@ pub fn value_of(bytes: &[u8]) -> Result<Value> {
 }
 
 /// One record with this result.
-#[doc(hidden)]
 pub fn records_of(value: &Value) -> Result<Records> {
     let mut bytes = Vec::new();
     Row::encode(value, &mut Builder::default())?.write(&mut Builder::default(), |value| {

@@ -2,6 +2,8 @@
 //!
 //! It never waits for the network. It says what it needs next, and its caller fetches that.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -26,7 +28,6 @@ const LOOKUP_BYTES: u64 = 256 << 10;
 const TURN_STEPS: u64 = 1_000_000;
 
 /// A segment that runs in the client.
-#[doc(hidden)]
 pub struct Runner {
     segment: Segment,
     job: Job,
@@ -45,7 +46,6 @@ pub struct Runner {
 }
 
 /// What a [`Runner`] has, or needs.
-#[doc(hidden)]
 pub enum Progress {
     /// Its next records, which may be none.
     Output(Records),
@@ -57,7 +57,6 @@ pub enum Progress {
 }
 
 /// The documents that a join asks for.
-#[doc(hidden)]
 pub struct Lookup {
     pub label: Label,
     pub database: String,

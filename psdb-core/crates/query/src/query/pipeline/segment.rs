@@ -3,6 +3,8 @@
 //! Its steps each work on one result at a time. Its end decides the order in which the results
 //! leave it. Serializing leaves out the programs, and [`Segment::compile`] makes them again.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -29,7 +31,6 @@ pub(super) type Fields = Option<Vec<String>>;
 
 /// Steps that run together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Segment {
     pub(crate) steps: Vec<(Label, Action)>,
     pub end: (Label, End),
@@ -42,7 +43,6 @@ pub struct Segment {
 
 /// Names a step in errors and in counts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Label {
     /// Its position, from 1.
     pub number: u8,
@@ -52,7 +52,6 @@ pub struct Label {
 
 /// A step on single results.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum Action {
     Filter(Call),
     Select(Call),
@@ -63,7 +62,6 @@ pub enum Action {
 
 /// What happens to the results of a segment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum End {
     /// They keep their order.
     Pass,
@@ -76,7 +74,6 @@ pub enum End {
 
 /// A join.
 #[derive(Clone, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Joining {
     pub database: String,
     /// The field of the other documents, as the user wrote it.
@@ -114,7 +111,6 @@ pub(super) struct JoinKey {
 
 /// A key to sort by.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Key {
     pub(super) call: Call,
     pub(super) descending: bool,
@@ -122,7 +118,6 @@ pub struct Key {
 
 /// The keys and the aggregates of a group step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Grouping {
     pub(super) keys: Vec<(String, Call)>,
     pub(super) measures: Vec<Measure>,
@@ -159,7 +154,6 @@ pub(super) enum Kind {
 
 /// A lambda with the values of its parameters.
 #[derive(Clone, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Call {
     pub(super) text: String,
     pub(super) values: Vec<Named>,

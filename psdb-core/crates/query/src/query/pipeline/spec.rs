@@ -353,7 +353,6 @@ impl Summary {
     /// The groups of `Database::group`, with the fields `key`, `0`, `1` and so on. Nulls are values
     /// there, and a missing field is an exception. An aggregate without values has no field, and a
     /// document without any value is in no group.
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn of_aggregates(key: Lambda, aggregates: &[Aggregate]) -> Summary {
         let function = |aggregate: &Aggregate| match aggregate {
             Aggregate::Count => Function::Count,

@@ -37,7 +37,6 @@ const MAX_SCORES: usize = 64;
 
 /// The arguments of a call of `bm25`, for which a shard counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ScoredWords {
     /// The lambda that returns the text of a document.
     pub(in crate::query) subject: String,
@@ -47,7 +46,6 @@ pub struct ScoredWords {
 
 /// What some documents have of [`ScoredWords`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct TextCounts {
     /// How many of them have any word.
     pub(super) documents: u64,
@@ -184,15 +182,14 @@ impl TextCounts {
     }
 }
 
+#[doc(hidden)]
 impl Parameters {
     /// Sets the weights of all scores in the lambdas of a request. With null, the lambdas compile,
     /// so that [`ScoredWords::of`] can say what they need.
-    #[doc(hidden)]
     pub fn set_statistics(&mut self, weights: Value) {
         self.set_converted(STATISTICS, Ok(weights));
     }
 
-    #[doc(hidden)]
     pub fn has_statistics(&self) -> bool {
         self.has(STATISTICS)
     }

@@ -14,7 +14,6 @@ use crate::codec::digest::Hasher;
 
 /// The documents and entries that were read so far. Entries must come in order.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Checksum {
     sum: u64,
     /// The same for the digests of postings, which have 32 bits.

@@ -8,6 +8,8 @@
 //!
 //! Every search reads the unindexed documents, so it finds or skips them as a scan does.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -43,7 +45,6 @@ pub enum SearchKind {
 
 /// A search index, without its entries.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct SearchIndex {
     pub(in crate::query) name: IndexName,
     pub(in crate::query) kind: SearchKind,
@@ -54,7 +55,6 @@ pub struct SearchIndex {
 
 /// What an index has of one document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Indexed {
     Nothing,
     Unindexed,
@@ -63,16 +63,13 @@ pub enum Indexed {
 }
 
 /// A function that is called with the key and the value of one entry after another.
-#[doc(hidden)]
 pub type LookAtStored<'l> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>> + 'l;
 
 /// A function that is called with some entries after others.
-#[doc(hidden)]
 pub type LookAtSome<'l> = dyn FnMut(&[(&[u8], &[u8])]) -> Result<()> + 'l;
 
 /// The entries of a search index at one moment, which any thread may read. Bounds are from the
 /// first key, included, to the second, excluded.
-#[doc(hidden)]
 pub trait StoredEntries: Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
@@ -97,7 +94,6 @@ pub trait StoredEntries: Send + Sync {
 
 /// A complete search index of a source.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct OpenIndex {
     pub index: Arc<SearchIndex>,
     pub entries: Arc<dyn StoredEntries>,
@@ -105,7 +101,6 @@ pub struct OpenIndex {
 
 impl SearchKind {
     /// The version of the analysis of texts, which the definition of a text index names.
-    #[doc(hidden)]
     pub const ANALYSIS: u32 = analysis::VERSION;
 
     /// Returns `text`, `vector` or `signs`.
@@ -250,7 +245,6 @@ impl Eq for OpenIndex {}
 
 /// Checks a lambda, and returns it as the path of a search index. A default of `get` stays if it
 /// has words or is a vector.
-#[doc(hidden)]
 pub fn lambda_path(text: &str) -> Result<FieldPath> {
     let (path, program) = (index_lambda::path(text)?, Program::compile(text)?);
     let is_same =

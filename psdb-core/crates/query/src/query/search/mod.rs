@@ -23,7 +23,6 @@ pub(super) mod index;
 mod language;
 pub(super) mod matcher;
 pub(super) mod metric;
-#[doc(hidden)]
 pub mod postings;
 mod stems;
 #[cfg(test)]
@@ -65,7 +64,6 @@ pub(super) const FUNCTIONS: [&str; 8] = [
 
 /// Whether a lambda names the module, which nodes below level 5 do not have. A parameter with the
 /// same name is for the caller to rule out.
-#[doc(hidden)]
 pub fn is_used_by(lambda: &str) -> bool {
     let Some(Ok((parameter, body))) = lambda.contains(MODULE).then(|| parser::parse(lambda)) else {
         return false;
@@ -76,13 +74,11 @@ pub fn is_used_by(lambda: &str) -> bool {
 }
 
 /// Why a build without the feature `stemmers` refuses some data.
-#[doc(hidden)]
 pub const NO_STEMMERS: &str =
     "it needs the feature `stemmers` of psdb-core, which this build lacks";
 
 /// Whether this build lacks the feature `stemmers`, and cannot compile a filter that searches. A
 /// build with the feature may be able to. Any lambda without parameters counts as a filter.
-#[doc(hidden)]
 pub fn lacks_stemmer(lambda: &str, bindings: &Bindings) -> bool {
     if cfg!(feature = "stemmers") || !bindings.filter_searches(lambda) {
         return false;
@@ -92,7 +88,6 @@ pub fn lacks_stemmer(lambda: &str, bindings: &Bindings) -> bool {
 }
 
 /// False if a lambda certainly computes no score, and so needs no statistics.
-#[doc(hidden)]
 pub fn may_score(lambda: &str) -> bool {
     lambda.contains(MODULE) && (lambda.contains("bm25") || lambda.contains("relevance"))
 }

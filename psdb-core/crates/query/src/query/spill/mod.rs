@@ -26,5 +26,4 @@ pub use sorter::Sorter;
 pub(super) use spool::{Spool, SpoolReader};
 
 /// About how many bytes of records are passed on at once.
-#[doc(hidden)]
 pub const PAGE_BYTES: usize = 1 << 20;

@@ -6,6 +6,8 @@
 //! Pages between nodes and blocks of temporary files have this form. Reading ends at bytes that are
 //! no record.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use bytes::Bytes;
 
 use super::PAGE_BYTES;
@@ -18,7 +20,6 @@ const SMALL_BYTES: usize = 8 << 10;
 
 /// Records that are read from the first to the last. Cheap to clone.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct Records {
     bytes: Bytes,
     /// Where the next record begins.
@@ -27,7 +28,6 @@ pub struct Records {
 
 /// One record.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct Record<'r> {
     pub(crate) key: &'r [u8],
     pub value: &'r [u8],
@@ -49,7 +49,6 @@ pub(crate) fn append(out: &mut Vec<u8>, key: &[u8], value: &[&[u8]]) {
 
 /// Appends records that are complete.
 #[inline]
-#[doc(hidden)]
 pub fn append_bytes(out: &mut Vec<u8>, records: &[u8]) {
     make_room(out, records.len(), PAGE_BYTES);
     out.extend_from_slice(records);
@@ -132,7 +131,6 @@ impl Records {
 
 /// Merges sorted inputs, each of which arrives page by page.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Merger {
     /// The inputs that have records at hand. The one with the smallest key is the last.
     inputs: Vec<Input>,

@@ -34,7 +34,6 @@ impl<K: Ord + Clone, V: Clone> BPlusTree<K, V> {
     }
 
     /// Returns the value of `key`, to change it. Clones of the tree keep the old one.
-    #[doc(hidden)]
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut page = &mut self.root;
         loop {

@@ -69,14 +69,12 @@ fn decrypt<'a>(image: &'a mut [u8], keyring: &Keyring) -> Option<&'a [u8]> {
 
 /// Compresses other bytes as if they were pages, so that they take about as much room as in a page
 /// file. The last page is filled with zeros.
-#[doc(hidden)]
 pub fn compress_as_pages(mut bytes: Vec<u8>) -> Vec<Bytes> {
     bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
     bytes.chunks(PAGE_BYTES).map(|page| compress(page).into()).collect()
 }
 
 /// Reverses [`compress_as_pages`], and leaves the zeros. The error describes the damage.
-#[doc(hidden)]
 pub fn expand_pages(images: &[Bytes]) -> Result<Vec<u8>, String> {
     let pages: Result<Vec<_>, _> = images.iter().map(|image| decompress(&image[..])).collect();
     Ok(pages?.concat())

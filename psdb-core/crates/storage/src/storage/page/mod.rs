@@ -53,13 +53,10 @@ pub(super) use overflow::OVERFLOW_BYTES;
 pub(super) use slots::Halves;
 
 /// The size of a page.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub const PAGE_BYTES: usize = 8192;
 /// The most bytes of a key.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub const MAX_KEY_BYTES: usize = 2000;
 /// The most bytes of a value that is kept in a leaf: a quarter of a page.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub const MAX_INLINE_BYTES: usize = PAGE_BYTES / 4;
 
 const CHECKSUM: usize = 0;

@@ -27,7 +27,6 @@ impl Drop for Restore {
 }
 
 /// Returns the result of `read`, or `None` if it needs a page that is only on disk.
-#[doc(hidden)]
 pub fn without_waiting<T>(read: impl FnOnce() -> T) -> Option<T> {
     let _restore = Restore(MODE.replace(Mode::AtOnce));
     let result = read();

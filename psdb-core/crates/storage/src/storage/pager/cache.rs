@@ -47,7 +47,6 @@ const CLEAN_DIVISOR: usize = 8;
 
 /// Pages in memory, shared by all stores that are opened with clones of it.
 #[derive(Clone)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct PageCache(Arc<Shared>);
 
 struct Shared {
@@ -162,7 +161,6 @@ impl PageCache {
     }
 
     /// Whether dirty pages take more than a quarter of the budget.
-    #[doc(hidden)]
     pub fn is_too_dirty(&self) -> bool {
         self.0.dirty.load(Ordering::Relaxed) > self.0.budget_pages / DIRTY_DIVISOR
     }
@@ -177,7 +175,6 @@ impl PageCache {
     ///
     /// Dirty pages may take a quarter of the budget. Half of that is shared equally among the
     /// stores. The other half is for pages that a checkpoint is writing.
-    #[doc(hidden)]
     pub fn surplus(&self, unwritten: usize) -> usize {
         if self.is_too_dirty() { unwritten.saturating_sub(self.dirty_share()) } else { 0 }
     }

@@ -32,7 +32,6 @@ const MIN_PAGES: usize = 16;
 
 /// Pages that should be written ahead of the next checkpoint.
 #[must_use = "pages stay dirty until they are written and let go"]
-#[doc(hidden)]
 pub struct Surplus {
     shared: Arc<Shared>,
     pages: Vec<(PageId, u64)>,
@@ -54,26 +53,22 @@ impl Surplus {
 
 impl Store {
     /// Leaves writing ahead to the owner, as long as the owner is fast enough.
-    #[doc(hidden)]
     pub fn leave_surplus(&mut self) {
         self.owner_writes_ahead = true;
     }
 
     /// How many leaves and overflow pages the next checkpoint would have to write now.
-    #[doc(hidden)]
     pub fn unwritten_pages(&self) -> usize {
         self.unwritten.len()
     }
 
     /// How many pages may change between two checkpoints without being written ahead.
-    #[doc(hidden)]
     pub fn dirty_share(&self) -> u64 {
         self.shared.pager.cache().dirty_share() as u64
     }
 
     /// Returns some of the oldest unwritten pages, if there are more than the cache has room for,
     /// and the disk has room for them.
-    #[doc(hidden)]
     pub fn surplus(&mut self) -> Option<Surplus> {
         // Pages that are free now need not be written.
         self.take_back();
@@ -103,7 +98,6 @@ impl Store {
     }
 
     /// Marks those pages as clean that were written and not changed since.
-    #[doc(hidden)]
     pub fn let_go(&mut self, surplus: Surplus) {
         if !Arc::ptr_eq(&self.shared, &surplus.shared) {
             // The owner has replaced the store since.

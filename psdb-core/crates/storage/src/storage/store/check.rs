@@ -26,7 +26,6 @@ pub(super) const CHECK_CACHE_BYTES: usize = 16 << 20;
 
 /// What a check found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct StoreReport {
     /// The number of the checkpoint that was checked; 0 for a store that is open.
     pub generation: u64,

@@ -46,7 +46,6 @@ const PAGES_PER_BRANCH: u32 = 128;
 
 /// How many checkpoints after a walk free the end of the file. Two free the old places of its
 /// pages, and the lists of two more find places there.
-#[doc(hidden)]
 pub const CHECKPOINTS_BEFORE_CUT: usize = 4;
 
 /// The size of a file before and after it was compacted, in units of an uncompressed page.
@@ -70,25 +69,21 @@ pub struct Compaction {
 
 impl Compaction {
     /// Whether it packs leaves.
-    #[doc(hidden)]
     pub fn is_packing(&self) -> bool {
         matches!(self.goal, Goal::Pack { .. })
     }
 
     /// Whether its steps write to the file, and only a checkpoint syncs that.
-    #[doc(hidden)]
     pub fn is_relocating(&self) -> bool {
         matches!(self.goal, Goal::Relocate(_))
     }
 
     /// Whether it lets the file grow until checkpoints have freed the old places.
-    #[doc(hidden)]
     pub fn grows(&self) -> bool {
         self.is_packing() || matches!(&self.goal, Goal::Relocate(walk) if walk.rises())
     }
 
     /// Whether it moves images, and has passed all of them.
-    #[doc(hidden)]
     pub fn has_passed_all(&self) -> bool {
         matches!(&self.goal, Goal::Relocate(walk) if walk.is_complete())
     }
@@ -127,7 +122,6 @@ impl Moved {
 /// A cut of the file's end that has begun. If it is not finished, the file stays longer than
 /// necessary.
 #[must_use = "the file is cut when this is finished"]
-#[doc(hidden)]
 pub struct Cut {
     shared: Arc<Shared>,
     /// The most pages that it cuts off.
@@ -168,7 +162,6 @@ impl Store {
 
     /// Whether a snapshot is older than the last two checkpoints. It would keep the old places of
     /// the pages that a compaction replaces.
-    #[doc(hidden)]
     pub fn has_long_reader(&self) -> bool {
         self.shared.eras.now().oldest_generation().is_some_and(|taken| taken + 2 <= self.generation)
     }
@@ -233,14 +226,12 @@ impl Store {
 
     /// Begins a walk that compresses the pages of version 1, and joins fragments of free space.
     /// The file grows as with [`Store::begin_packing`]. `None` in a file of version 1.
-    #[doc(hidden)]
     pub fn begin_rewriting(&self) -> Option<Compaction> {
         self.begin_rising(Purpose::Rewriting)
     }
 
     /// As [`Store::begin_rewriting`], for the images that have an earlier key. With one checkpoint
     /// before the walk and two after it, no checkpoint needs such a key any more.
-    #[doc(hidden)]
     pub fn begin_rekeying(&self) -> Option<Compaction> {
         self.shared.pager.change_map(PageMap::renew_copies);
         self.begin_rising(Purpose::Rekeying)
@@ -253,7 +244,6 @@ impl Store {
 
     /// Begins a walk that packs neighbouring leaves wherever that frees one in `one_in` of them.
     /// The file grows by the packed leaves until checkpoints have freed the old ones.
-    #[doc(hidden)]
     pub fn begin_packing(one_in: usize) -> Compaction {
         Compaction::new(Goal::Pack { one_in })
     }
@@ -323,7 +313,6 @@ impl Store {
     /// # Errors
     ///
     /// As for [`Store::insert`].
-    #[doc(hidden)]
     pub fn begin_cut(&mut self, pages: usize) -> Result<Cut, StorageError> {
         self.begin_write()?;
         let end = if self.shared.pager.is_compressed() {

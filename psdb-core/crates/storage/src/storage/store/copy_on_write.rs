@@ -38,7 +38,6 @@ impl Store {
     }
 
     /// Notes which snapshots there are, and reclaims the pages that are free now.
-    #[doc(hidden)]
     pub fn take_back(&mut self) {
         let discard = &mut |id| self.spare.keep(self.shared.pager.discard(id));
         if self.shared.eras.refresh(&mut self.era) {

@@ -21,7 +21,6 @@ use crate::storage::pager::Pager;
 
 /// The order in which a range returns its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Direction {
     /// From the lowest key to the highest.
     Ascending,
@@ -33,7 +32,6 @@ type Limit = Bound<Vec<u8>>;
 
 /// Entries of a tree between two keys; see [`Snapshot::range`].
 #[derive(Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Range {
     snapshot: Snapshot,
     direction: Direction,
@@ -135,7 +133,6 @@ impl Range {
     /// # Errors
     ///
     /// As for [`Range::next_with`].
-    #[doc(hidden)]
     pub fn next_key<R>(
         &mut self,
         look: impl FnOnce(&[u8]) -> R,

@@ -24,7 +24,6 @@ use crate::storage::pager::{PageCache, Pager};
 /// A new page file that does not have its name yet.
 #[derive(Debug)]
 #[must_use = "a draft that is not published is gone after the next start"]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Draft {
     disk: Arc<dyn Disk>,
     part: PathBuf,
@@ -46,8 +45,9 @@ impl Store {
     /// use std::path::Path;
     /// use std::sync::Arc;
     ///
-    /// use psdb_core::env::{Disk, SimDisk};
-    /// use psdb_core::storage::{PageCache, Store};
+    /// use psdb_core::internal::env::Disk;
+    /// use psdb_core::env::SimDisk;
+    /// use psdb_core::internal::storage::{PageCache, Store};
     ///
     /// let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
     /// let (path, part) = (Path::new("/films"), Path::new("/films.part"));
@@ -57,7 +57,7 @@ impl Store {
     /// assert!(!disk.exists(path));
     /// draft.publish()?;
     /// assert!(disk.exists(path));
-    /// # Ok::<(), psdb_core::storage::StorageError>(())
+    /// # Ok::<(), psdb_core::internal::storage::StorageError>(())
     /// ```
     pub fn draft(
         disk: &Arc<dyn Disk>,
@@ -91,7 +91,6 @@ impl Draft {
     }
 
     /// Removes the file after an error, which the caller reports instead of a second one.
-    #[doc(hidden)]
     pub fn abandon(&self) {
         if let Err(error) = self.disk.remove(&self.part) {
             tracing::debug!(

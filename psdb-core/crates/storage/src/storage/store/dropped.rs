@@ -21,7 +21,6 @@ use crate::storage::page::{Kind, Pointer, Value};
 const DROPPED: &[u8] = b"\0dropped/";
 
 /// Whether this is the name of a dropped tree.
-#[doc(hidden)]
 pub fn is_dropped(name: &[u8]) -> bool {
     name.starts_with(DROPPED)
 }

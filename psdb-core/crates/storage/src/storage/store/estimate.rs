@@ -30,7 +30,6 @@ const MAX_SHOWN: usize = 16;
 
 /// How many entries there are between two keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Estimate {
     /// About how many entries there are.
     pub entries: u64,

@@ -13,7 +13,6 @@ use crate::storage::page::{Kind, Pointer, Value};
 
 /// Keys of a tree that cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct KeyGap {
     /// The lowest key.
     pub from: Bytes,
@@ -31,7 +30,6 @@ impl Snapshot {
     /// # Errors
     ///
     /// Those of `take`.
-    #[doc(hidden)]
     pub fn read_around_damage(
         &self,
         tree: &[u8],

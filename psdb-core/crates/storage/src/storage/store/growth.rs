@@ -23,7 +23,6 @@ use crate::storage::page_map::PageMap;
 
 /// The pages of a file, counted by what their places can be used for.
 #[derive(Clone, Copy, Debug, Default)]
-#[doc(hidden)]
 pub struct PageUse {
     /// All pages, including free ones.
     pub all: u64,
@@ -45,14 +44,12 @@ impl PageUse {
 
 impl Store {
     /// Makes the file ask for room before it grows, as long as `room` exists.
-    #[doc(hidden)]
     pub fn grow_into(&self, room: &Arc<FileRoom>) {
         self.shared.pager.grow_into(room);
     }
 
     /// Returns whether the disk has room for a checkpoint of the present state. That room is then
     /// kept for this file.
-    #[doc(hidden)]
     pub fn secure_room(&mut self) -> bool {
         let Some(room) = self.claim_room() else { return true };
         let most_bytes = self.checkpoint_growth(0);
@@ -98,7 +95,6 @@ impl Store {
     }
 
     /// Returns the room that written pages have not needed, because they were compressed.
-    #[doc(hidden)]
     pub fn release_room(&self) {
         if let Some(room) = self.shared.pager.room() {
             room.claim(self.missing_bytes());
@@ -128,7 +124,6 @@ impl Store {
     }
 
     /// Returns a mirror to write if the newest checkpoint lacks one and no checkpoint is under way.
-    #[doc(hidden)]
     pub fn mirror(&self) -> Option<Mirror> {
         let progress = self.shared.progress.lock();
         let is_useful = !progress.newest.note.is_empty() && !progress.is_mirrored();
@@ -136,7 +131,6 @@ impl Store {
     }
 
     /// Counts the pages, as of the last change. Available pages have room at any size.
-    #[doc(hidden)]
     pub fn page_use(&self) -> PageUse {
         let retired = self.freelist.retired();
         let ids = PageUse {
@@ -155,7 +149,6 @@ impl Store {
     }
 
     /// As [`Store::page_use`] for the space in the file, in units of an uncompressed page.
-    #[doc(hidden)]
     pub fn space_use(&self) -> PageUse {
         let pages = self.page_use();
         let pager = &self.shared.pager;

@@ -76,13 +76,11 @@ impl Leaf {
 
     /// Reads each line of the processor's cache that the page has. Cells are in descending order of
     /// their addresses, so the processor would not load them ahead by itself.
-    #[doc(hidden)]
     pub fn touch_all(&self) {
         black_box(self.page.bytes().iter().step_by(64).fold(0, |sum, byte| sum ^ byte));
     }
 
     /// Whether its last key is above `key`.
-    #[doc(hidden)]
     pub fn ends_after(&self, key: &[u8]) -> bool {
         self.page.count().checked_sub(1).is_some_and(|last| self.page.key(last) > key)
     }
@@ -93,7 +91,6 @@ impl Leaf {
     }
 
     /// The keys with their values, in order.
-    #[doc(hidden)]
     #[inline]
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (&[u8], LeafValue<'_>)> {
         (self.from..self.page.count()).map(

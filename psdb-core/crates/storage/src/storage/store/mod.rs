@@ -138,7 +138,7 @@ pub struct StoreStats {
 /// ```
 /// # use psdb_core_storage as psdb_core;
 /// use psdb_core::env::SimDisk;
-/// use psdb_core::storage::{PageCache, Store};
+/// use psdb_core::internal::storage::{PageCache, Store};
 /// use std::path::Path;
 ///
 /// let disk = SimDisk::new();
@@ -156,9 +156,8 @@ pub struct StoreStats {
 /// let (store, opened) = Store::open(&disk, Path::new("/films"), PageCache::new(1 << 20))?;
 /// assert_eq!(&opened.note[..], b"as of entry 3");
 /// assert_eq!(store.entries(b"by year"), 1, "later changes are only in the owner's log");
-/// # Ok::<(), psdb_core::storage::StorageError>(())
+/// # Ok::<(), psdb_core::internal::storage::StorageError>(())
 /// ```
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Store {
     shared: Arc<Shared>,
     catalog: Catalog,
@@ -239,13 +238,11 @@ impl Store {
     }
 
     /// As [`Store::changed_pages`], but a page counts once however often it was copied.
-    #[doc(hidden)]
     pub fn distinct_changed_pages(&self) -> u64 {
         self.changed_pages - self.repeated_pages
     }
 
     /// Whether an error has stopped all further changes.
-    #[doc(hidden)]
     pub fn is_poisoned(&self) -> bool {
         self.shared.pager.check_usable().is_err()
     }
@@ -261,7 +258,6 @@ impl Store {
     /// # Errors
     ///
     /// As for [`Store::insert`].
-    #[doc(hidden)]
     pub fn compress(&mut self) -> Result<(), StorageError> {
         let pager = &self.shared.pager;
         if pager.is_compressed() || self.shared.progress.lock().is_writing {

@@ -110,7 +110,6 @@ impl Store {
     /// # Errors
     ///
     /// As for [`Store::open`].
-    #[doc(hidden)]
     pub fn open_with(
         disk: &dyn Disk,
         path: &Path,
@@ -176,7 +175,6 @@ impl Store {
 
     /// Returns the note of the older checkpoint of the file at `path`, and the length up to which
     /// a checkpoint may use the file. `None` unless both superblocks can be read.
-    #[doc(hidden)]
     pub fn reach(disk: &dyn Disk, path: &Path) -> Option<(Bytes, u64)> {
         let pager =
             Pager::new(disk, disk.open(path, OpenMode::Read).ok()?, path, PageCache::new(1 << 20));

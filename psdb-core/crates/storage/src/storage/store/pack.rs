@@ -139,7 +139,6 @@ impl Snapshot {
     /// # Errors
     ///
     /// As for [`Snapshot::get`].
-    #[doc(hidden)]
     pub fn packable_pages(&self, one_in: usize) -> Result<u64, StorageError> {
         let roots = self.trees().filter_map(|tree| self.root(tree).page);
         let pages = roots.map(|root| packable_below(self.pager(), (root, 1), SAMPLES, one_in));

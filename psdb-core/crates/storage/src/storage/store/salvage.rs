@@ -93,7 +93,6 @@ impl Store {
     }
 
     /// Whether a superblock of the file at `path` says that it has compressed pages.
-    #[doc(hidden)]
     pub fn is_file_compressed(disk: &dyn Disk, path: &Path) -> bool {
         open_pager(disk, path, OpenMode::Read).is_ok_and(|pager| {
             (0..2).any(|slot| read_superblock(&pager, slot).is_ok_and(|found| found.map.is_some()))

@@ -17,7 +17,6 @@ use crate::storage::pager::{Alarm, Pager};
 
 /// Where a scrub continues: a tree, and the first key that was not read.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct ScrubPosition {
     tree: Bytes,
     key: Vec<u8>,
@@ -25,7 +24,6 @@ pub struct ScrubPosition {
 
 impl Store {
     /// Sets what is called when any reader or the writer finds a damaged page. It must not block.
-    #[doc(hidden)]
     pub fn on_damage(&self, alarm: impl Fn(&StorageError) + Send + Sync + 'static) {
         self.shared.pager.on_damage(Alarm(Box::new(alarm)));
     }
@@ -34,7 +32,6 @@ impl Store {
 impl Snapshot {
     /// Reads about `pages` pages from `from` on. Returns how many it has read, and where to
     /// continue; `None` behind the last tree. This must be the snapshot of a durable checkpoint.
-    #[doc(hidden)]
     pub fn scrub(
         &self,
         from: &ScrubPosition,
@@ -54,7 +51,6 @@ impl Snapshot {
 
     /// Reads both superblocks of the file, and their lists. No checkpoint may be written meanwhile.
     /// Damage here sounds no alarm, because two checkpoints replace all these pages.
-    #[doc(hidden)]
     pub fn scrub_header(&self) -> Result<(), StorageError> {
         let pager = self.pager();
         let newest = self.shared().progress.lock().newest.clone();

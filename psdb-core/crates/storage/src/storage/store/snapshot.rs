@@ -23,7 +23,6 @@ use crate::storage::pager::Pager;
 
 /// All trees of a store at one moment, for any number of threads.
 #[derive(Clone)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Snapshot(Arc<Inner>);
 
 struct Inner {
@@ -47,20 +46,17 @@ impl Snapshot {
     }
 
     /// The present length of the page file; 0 if it is not known.
-    #[doc(hidden)]
     pub fn file_bytes(&self) -> u64 {
         self.pager().file().len().unwrap_or(0)
     }
 
     /// The size of the pages in the file: without compression, and as they are stored. A file of
     /// version 1 counts as a whole. Does not use the disk.
-    #[doc(hidden)]
     pub fn page_bytes(&self) -> (u64, u64) {
         self.pager().page_bytes()
     }
 
     /// Whether the store compresses its pages.
-    #[doc(hidden)]
     pub fn is_compressed(&self) -> bool {
         self.pager().is_compressed()
     }
@@ -239,7 +235,6 @@ impl UpperPages {
 
 /// One tree of a snapshot. It is empty if the snapshot has no such tree.
 #[derive(Clone, Debug)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Tree {
     snapshot: Snapshot,
     root: Root,
@@ -279,7 +274,6 @@ impl Tree {
 
     /// As [`Tree::get_shared`] for each key, in less time. Returns `None` for a value that is not
     /// in a leaf of the cache.
-    #[doc(hidden)]
     pub fn get_cached(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
         let pager = self.snapshot.pager();
         let upper_page = |key: &&[u8]| {
@@ -296,7 +290,6 @@ impl Tree {
     /// # Errors
     ///
     /// As for [`Snapshot::get`].
-    #[doc(hidden)]
     pub fn divide(
         &self,
         after: &[u8],
@@ -337,7 +330,6 @@ impl Tree {
     }
 
     /// Returns the leaves in ascending order, from the key `first` on.
-    #[doc(hidden)]
     pub fn leaves(&self, first: &[u8]) -> Leaves {
         Leaves::new(self.range(Bound::Included(first), Bound::Unbounded, Direction::Ascending))
     }

@@ -94,7 +94,6 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The sizes of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct WalOptions {
     /// When a segment has reached this many bytes, a new one begins; 16 MiB by default.
     /// The first segments are smaller: 64 KiB, then twice as much each time.
@@ -115,7 +114,6 @@ impl Default for WalOptions {
 
 /// What a stream held when the log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct RecoveredStream {
     /// The highest purged index, and the note that was written with it.
     pub floor: Option<(u64, Bytes)>,
@@ -150,7 +148,6 @@ pub struct WalStats {
 
 /// The result of [`Wal::check`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct WalReport {
     /// Segments that exist.
     pub segments: u64,
@@ -173,11 +170,11 @@ pub struct WalReport {
 /// # use psdb_core_storage as psdb_core;
 /// use bytes::Bytes;
 /// use psdb_core::env::Env;
-/// use psdb_core::storage::wal::{Record, Wal, WalOptions};
+/// use psdb_core::internal::storage::wal::{Record, Wal, WalOptions};
 /// use std::path::Path;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), psdb_core::storage::StorageError> {
+/// # async fn main() -> Result<(), psdb_core::internal::storage::StorageError> {
 /// let env = Env::memory();
 /// let (wal, _) = Wal::open(&env, Path::new("/wal"), WalOptions::default()).await?;
 /// let payload = Bytes::from_static(b"hello");
@@ -190,7 +187,6 @@ pub struct WalReport {
 /// # }
 /// ```
 #[derive(Clone)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Wal {
     handle: Arc<Handle>,
 }
@@ -391,7 +387,6 @@ impl Wal {
     ///
     /// If the disk stores the records in the background, `meanwhile` is called before they are
     /// durable. It must not wait for the log.
-    #[doc(hidden)]
     pub fn write_at_once(
         &self,
         records: Vec<Record>,
@@ -403,7 +398,6 @@ impl Wal {
 
     /// Whether the last submissions were all for this stream. Then probably no other stream would
     /// share a sync with it.
-    #[doc(hidden)]
     pub fn is_only_writer(&self, stream: u64) -> bool {
         self.handle.shared.queue.has_only(stream)
     }
@@ -504,13 +498,11 @@ impl Wal {
     }
 
     /// For each of the [`Wal::holders`], the last entry that has to be purged.
-    #[doc(hidden)]
     pub fn old_entries(&self, segments: usize) -> SortedMap<u64, u64> {
         self.handle.shared.streams.lock().holders(segments)
     }
 
     /// Whether a write has failed, so that all later ones are refused.
-    #[doc(hidden)]
     pub fn is_poisoned(&self) -> bool {
         self.handle.shared.queue.is_poisoned()
     }
@@ -537,32 +529,27 @@ impl Wal {
     }
 
     /// Whether `bytes` more leave a quarter of the reserve free. Each call asks the system.
-    #[doc(hidden)]
     pub fn fits(&self, bytes: u64) -> bool {
         self.handle.shared.headroom.fits(bytes)
     }
 
     /// The room on the disk of the log. Costs as much as [`Wal::check_room`].
-    #[doc(hidden)]
     pub fn room(&self) -> DiskRoom {
         self.handle.shared.room()
     }
 
     /// A claim for room on the disk of the log.
-    #[doc(hidden)]
     pub fn claim_room(&self) -> Claim {
         self.handle.shared.headroom.claim()
     }
 
     /// Keeps room for records of `bytes` until the result is dropped; `None` if the disk does not
     /// have it. Each call asks the system.
-    #[doc(hidden)]
     pub fn promise_room(&self, bytes: u64) -> Option<Claim> {
         self.handle.shared.headroom.promise(bytes)
     }
 
     /// The room for a page file on the disk of the log.
-    #[doc(hidden)]
     pub fn file_room(&self) -> FileRoom {
         FileRoom::new(&self.handle.shared.headroom)
     }
@@ -587,7 +574,6 @@ pub(crate) type DirectoryLock = Box<dyn Send + Sync>;
 
 /// Takes the lock of a directory. Tries for a while, because an owner in this process that was
 /// dropped during a write keeps the lock until that write ends.
-#[doc(hidden)]
 pub async fn lock_directory(env: &Env, dir: &Path) -> Result<DirectoryLock, StorageError> {
     let deadline = env.instant() + LOCK_TIMEOUT;
     loop {

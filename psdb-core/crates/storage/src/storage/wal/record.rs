@@ -41,7 +41,6 @@ const HAS_FLOOR: u8 = 2;
 
 /// One change to one stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub enum Record {
     /// Adds the entry at `index`, which must be one above the last entry or the floor. The first
     /// entry of a stream may have any index.

@@ -28,7 +28,6 @@ use crate::storage::StorageError;
 
 /// What could be read of a damaged log.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct SalvagedLog {
     /// What each stream holds. A lost entry has an empty payload.
     pub streams: BTreeMap<u64, RecoveredStream>,
@@ -46,7 +45,6 @@ impl Wal {
     /// # Errors
     ///
     /// [`StorageError::Io`], [`StorageError::NewerFormat`].
-    #[doc(hidden)]
     pub fn salvage(disk: &dyn Disk, dir: &Path) -> Result<SalvagedLog, StorageError> {
         let names = disk.list(dir).map_err(|error| StorageError::io("list", dir, error))?;
         let mut segments: Vec<u64> = names.iter().filter_map(|name| number_of(name)).collect();
@@ -98,7 +96,6 @@ impl Wal {
     /// # Errors
     ///
     /// [`StorageError::Io`].
-    #[doc(hidden)]
     pub fn replace(env: &Env, dir: &Path, log: &SalvagedLog) -> Result<(), StorageError> {
         // The gap in the numbers keeps the log from opening until the old segments are gone.
         let last = log.segments.last().copied().unwrap_or(0);

@@ -17,7 +17,6 @@ use crate::storage::StorageError;
 
 /// Where a scrub of the log continues.
 #[derive(Clone, Copy, Debug, Default)]
-#[doc(hidden)]
 pub struct LogPosition {
     segment: u64,
     offset: u64,
@@ -32,7 +31,6 @@ impl LogPosition {
 
 /// A segment that a scrub has found damaged.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct DamagedSegment {
     number: u64,
     /// What is wrong, with file and offset.

@@ -37,7 +37,6 @@ impl Wal {
     /// # Errors
     ///
     /// As for [`Wal::submit`].
-    #[doc(hidden)]
     pub async fn trim(&self, slack_bytes: u64) -> Result<(), StorageError> {
         let shared = &self.handle.shared;
         let stats = self.stats();
@@ -64,7 +63,6 @@ impl Wal {
     /// # Errors
     ///
     /// As for [`Wal::submit`].
-    #[doc(hidden)]
     pub async fn rewrite(&self) -> Result<bool, StorageError> {
         let shared = &self.handle.shared;
         let stats = self.stats();

@@ -2,6 +2,8 @@
 //!
 //! **See also:** `pipeline::group`, which computes groups.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 mod sum;
 
 use serde::{Deserialize, Serialize};
@@ -53,7 +55,6 @@ impl Aggregate {
         Aggregate::Collect(lambda.into())
     }
 
-    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn lambda(&self) -> Option<&str> {
         match self {
             Aggregate::Count => None,
@@ -67,7 +68,6 @@ impl Aggregate {
 }
 
 /// About how many bytes a value takes in memory.
-#[doc(hidden)]
 pub fn size(value: &Value) -> u64 {
     let inner: u64 = match value {
         Value::String(text) => text.len() as u64,

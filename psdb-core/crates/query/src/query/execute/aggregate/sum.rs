@@ -11,7 +11,6 @@ use crate::types::Value;
 
 /// A sum of numbers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Sum {
     integers: i128,
     /// An expansion, the smallest float first.

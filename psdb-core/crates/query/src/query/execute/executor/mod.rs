@@ -62,7 +62,6 @@ const MAX_TOP_RESULTS: u64 = 1_000;
 
 /// The documents on which a lambda raised, and which therefore do not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Skipped {
     /// How many there are so far.
     pub count: u64,
@@ -74,7 +73,6 @@ pub struct Skipped {
 
 /// One result of a query.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Found {
     /// The key that the results are sorted by, if the query has an order. If the lambda returns a
     /// time, the key is a text that sorts in the same order as the times.
@@ -87,7 +85,6 @@ pub struct Found {
 
 /// One page of results.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Results {
     /// The results, in the query's order.
     pub found: Vec<Found>,
@@ -99,7 +96,6 @@ pub struct Results {
 
 /// The result of [`count`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Counted {
     /// How many documents match.
     pub count: u64,
@@ -108,7 +104,6 @@ pub struct Counted {
 }
 
 /// A running query. It owns its source, so it can wait between two pages.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct Execution<S: Source> {
     source: S,
     lambdas: Lambdas,
@@ -145,7 +140,6 @@ enum State {
 }
 
 /// The id of a stored document. Every source yields documents that have one.
-#[doc(hidden)]
 pub fn id_of<'d>(document: impl Into<ObjectRef<'d>>) -> &'d str {
     // Stored documents begin with their ids.
     match document.into().get_near("_id", &Place::default()) {
@@ -214,7 +208,6 @@ impl Skipped {
 
     /// Whether `filter` is true of `document`. Every document matches if there is no filter.
     #[inline]
-    #[doc(hidden)]
     pub fn matches<'d>(
         &mut self,
         filter: Option<&Program>,
@@ -239,7 +232,6 @@ impl Skipped {
 /// # Errors
 ///
 /// [`Error::QueryLimit`] when the evaluation exceeds a limit.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted> {
     count_within(source, filter, &Meter::default())
 }
@@ -249,7 +241,6 @@ pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted>
 /// # Errors
 ///
 /// The same as [`count`], and [`Error::QueryLimit`] when the query is cancelled.
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn count_within<S: Source>(
     source: &S,
     filter: Option<&Program>,
@@ -312,7 +303,6 @@ impl<S: Source> Execution<S> {
     }
 
     /// The query that `asked` describes.
-    #[doc(hidden)]
     pub fn of(source: S, asked: &Asked<'_>) -> Self {
         let order = asked.order.map(|(key, descending)| (key.clone(), descending));
         let execution = Execution::new(source, asked.filter.cloned(), order, asked.limit);
@@ -356,7 +346,6 @@ impl<S: Source> Execution<S> {
 
     /// Lets a sort spill into the temporary files of `env`.
     #[must_use]
-    #[doc(hidden)]
     pub fn spilling(mut self, env: &Env) -> Self {
         self.env = self.lambdas.order.is_some().then(|| env.clone());
         self

@@ -1,5 +1,7 @@
 //! Finishes groups from their sorted records, one group at a time.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use super::{HEAD, Head, Partial, State};
 use crate::codec::document::Builder;
 use crate::codec::frame;
@@ -11,7 +13,6 @@ use crate::query::{Sum, value_size};
 use crate::types::{Error, Result, Value};
 
 /// Turns the records of groups into rows.
-#[doc(hidden)]
 pub struct Reducer {
     label: Label,
     grouping: Grouping,

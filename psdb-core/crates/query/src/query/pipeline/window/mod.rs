@@ -24,7 +24,6 @@ use super::segment::{Call, Fields, Key, Measure};
 
 /// A compiled window step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Windowing {
     pub(super) partition: Vec<Call>,
     pub(super) order: Vec<Key>,

@@ -2,6 +2,8 @@
 //!
 //! It never waits for the network. It says when it needs input, and its caller fetches that.
 
+#![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
+
 use std::ops::Range;
 
 use super::aggregate::{Aggregate, FRAME_BYTES, by_sorting};
@@ -20,7 +22,6 @@ use crate::types::{Error, Result, Value};
 const PAGE_BYTES: usize = 256 << 10;
 
 /// A window step that runs in the client.
-#[doc(hidden)]
 pub struct WindowReader {
     label: Label,
     columns: Vec<Column>,
@@ -43,7 +44,6 @@ pub struct WindowReader {
 }
 
 /// What a [`WindowReader`] has, or needs.
-#[doc(hidden)]
 pub enum WindowProgress {
     Output(Records),
     /// It needs [`WindowReader::feed`].
