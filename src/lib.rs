@@ -46,6 +46,8 @@ pub mod access;
 mod backup_disk;
 pub mod client;
 pub mod encryption;
+#[doc(hidden)]
+pub mod internal;
 pub mod proto;
 mod relative_to;
 #[cfg(feature = "s3")]
@@ -63,7 +65,6 @@ pub use psdb_core::*;
 #[cfg(feature = "files")]
 #[doc(inline)]
 pub use psdb_files::files;
-use psdb_operations::duration;
 #[doc(inline)]
 pub use psdb_operations::operations;
 pub use shared::{OpenOptions, Shared, open, open_encrypted, open_with};

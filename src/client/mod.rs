@@ -23,7 +23,6 @@ use psdb_core::Result;
 pub use connector::Connector;
 #[doc(no_inline)]
 pub use psdb_core::client::*;
-pub(crate) use url::parse_url;
 
 /// How a client connects and behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use psdb_core::client::IndexInfo;
-use psdb_core::protocol::IndexState;
+use psdb_core::internal::protocol::IndexState;
 use psdb_core::{Client, Database, Document, Error};
 use serde_json::{Value, json};
 

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::client::ClientOptions;
-use psdb_core::cluster::NodeHandler;
-use psdb_core::env::{Env, RealDisk, SimDisk, random};
-use psdb_core::master::MasterOptions;
-use psdb_core::raft::LogHome;
-use psdb_core::storage::{Directory, PageCache, WalOptions};
-use psdb_core::transport::in_process::Network;
-use psdb_core::worker::WorkerOptions;
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::internal::cluster::NodeHandler;
+use psdb_core::internal::env::{RealDisk, random};
+use psdb_core::internal::master::MasterOptions;
+use psdb_core::internal::raft::LogHome;
+use psdb_core::internal::storage::{Directory, PageCache, WalOptions};
+use psdb_core::internal::transport::in_process::Network;
+use psdb_core::internal::worker::WorkerOptions;
 use psdb_core::{Address, Client, Master, Timestamp, Worker};
 
 /// The ports at which the nodes of the released cluster reached each other.

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use psdb_core::env::Env;
-use psdb_core::protocol::Resharding;
+use psdb_core::internal::protocol::Resharding;
 use psdb_core::{Address, Client, Cluster, Document, EncryptionKey, Error, Timestamp};
 use serde_json::json;
 

@@ -7,11 +7,12 @@
 
 use super::ImportEvent;
 use super::report::ImportTally;
-use crate::client::{SearchKind, UniqueValues};
+use crate::client::SearchKind;
 use crate::files::FileError;
 use crate::files::batches::DocumentBatch;
 use crate::files::bson::dump::{Collection, DumpIndex};
 use crate::files::bson::text_index::TextIndex;
+use crate::internal::client::UniqueValues;
 use crate::{Client, Code, Database, Error};
 
 /// The databases that an import writes.

@@ -9,11 +9,12 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::report::ImportTally;
 use super::{ImportEvent, ImportOptions, Reader, Source};
-use crate::client::{DocumentFile, ResultStream};
+use crate::client::ResultStream;
 use crate::files::document::ImportedDocument;
 use crate::files::room::ImportRoom;
 use crate::files::source::Remarks;
 use crate::files::{FileError, FileFormat};
+use crate::internal::client::DocumentFile;
 use crate::internal::codec::EncodedDocument;
 use crate::internal::codec::document::Builder;
 use crate::{Error, Result};

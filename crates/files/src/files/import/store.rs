@@ -9,9 +9,9 @@ use futures_util::future::{BoxFuture, MaybeDone, join_all, maybe_done};
 
 use super::report::{ImportTally, concerns_one_document};
 use super::{ImportOptions, OnConflict};
-use crate::client::UniqueValues;
 use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
 use crate::files::document::ImportedDocument;
+use crate::internal::client::UniqueValues;
 use crate::internal::codec::EncodedDocument;
 use crate::internal::query::{is_operator_or_path, is_update_operator};
 use crate::{Database, DocumentId, Error, Result};
