@@ -7,23 +7,27 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Need, Reply, RequestOwner, ShardEnvelope, ShardNeed, ShardRequest, ShardResponse};
+use psdb_core::internal::codec::{frame, wire};
+use psdb_core::internal::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Need, Reply, RequestKind, RequestOptions, ShardEnvelope, ShardNeed, ShardResponse};
 use psdb_core::internal::transport::{Message, Service};
 use psdb_core::{Cluster, ShardId};
 use psdb_core::internal::types::GroupId;
 use psdb_fuzz::{DOCUMENT, run};
 
-/// The frame of a request by itself, and that of an envelope.
+/// The payload as a whole message, and as the request in an envelope without options.
 fn frames(payload: &[u8]) -> [Bytes; 2] {
-    let owned = ShardEnvelope::from(ShardRequest::Level).owned_by(Some(RequestOwner::default()));
-    [framed(&frame::encode(&()), payload), framed(&owned.to_frame(), payload)]
+    let mut fields = [&[u8::from(RequestKind::Other)], payload].concat();
+    wire::append_bare(&RequestOptions::default(), &mut fields);
+    [framed(payload), framed(&as_struct(3, &fields))]
 }
 
-/// A frame with the version of `like`.
-fn framed(like: &[u8], payload: &[u8]) -> Bytes {
-    let mut bytes = [&like[..frame::encode(&()).len()], payload].concat();
-    bytes[..4].copy_from_slice(&(payload.len() as u32 + 1).to_le_bytes());
+fn as_struct(count: u8, fields: &[u8]) -> Vec<u8> {
+    [&[count][..], &(fields.len() as u32).to_le_bytes(), fields].concat()
+}
+
+fn framed(payload: &[u8]) -> Bytes {
+    let mut bytes = Vec::new();
+    frame::write_with(frame::MESSAGE_VERSION, &mut bytes, |it| it.extend_from_slice(payload));
     bytes.into()
 }
 
@@ -33,7 +37,7 @@ async fn send(service: Service, group: GroupId, body: Bytes, payload: &[u8]) {
     notes.insert_json(DOCUMENT).await.expect("inserts");
 
     // The same bytes are also a message of Raft, for a replica 0 that is not there.
-    let for_raft = framed(&frame::encode(&()), &[&[0], payload].concat());
+    let for_raft = framed(&as_struct(2, &[&[0], payload].concat()));
     for (service, body) in [(service, body), (Service::Raft, for_raft)] {
         let timeout = Duration::from_secs(1);
         let message = Message { service, group, timeout, body };
@@ -45,8 +49,8 @@ async fn send(service: Service, group: GroupId, body: Bytes, payload: &[u8]) {
 
 fuzz_target!(|input: &[u8]| {
     for body in frames(input) {
-        drop(frame::decode::<Reply<MasterResponse>>(&body));
-        drop(frame::decode::<Reply<ShardResponse>>(&body));
+        drop(Reply::<MasterResponse>::from_frame(&body));
+        drop(Reply::<ShardResponse>::from_frame(&body));
 
         let to_masters = Envelope::<MasterRequest>::from_frame(&body);
         if to_masters.is_ok_and(|it| it.request.need() != Need::Node) {

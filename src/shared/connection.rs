@@ -19,7 +19,7 @@ use psdb_core::Address;
 use psdb_core::env::Env;
 use psdb_core::internal::env::lock::{Mutex, rank};
 use psdb_core::internal::env::timeout;
-use psdb_core::internal::protocol::kind_of_request;
+use psdb_core::internal::protocol::RequestKind;
 use psdb_core::internal::transport::{Message, Service, TransportError};
 use tokio::sync::{Notify, mpsc};
 
@@ -53,7 +53,7 @@ pub(super) struct OwnerConnection {
 struct Replies {
     reader: FrameReader,
     /// One for each kind of request, so that slow writes do not keep reads from spinning.
-    spins: [Spin; 1 << u8::BITS],
+    spins: [Spin; RequestKind::ALL.len()],
 }
 
 /// Ends the stream and fails the calls of a connection when it is dropped.
@@ -92,7 +92,8 @@ impl OwnerConnection {
         }
 
         let is_small = message.body.len() + to.as_str().len() <= frame::SMALL_BYTES;
-        let kind = kind_of_request(&message.body).filter(|_| message.service == Service::Shard);
+        let kind =
+            (message.service == Service::Shard).then(|| RequestKind::of_message(&message.body));
         let send = |outgoing| {
             let unsent = if is_small { self.send_at_once(outgoing) } else { Some(outgoing) };
             if unsent.is_some() || !kind.is_some_and(|kind| self.receive_at_once(kind)) {
@@ -113,14 +114,14 @@ impl OwnerConnection {
     }
 
     /// Spins for the reply of the only caller. Returns whether no caller waits any more.
-    fn receive_at_once(&self, kind: u8) -> bool {
+    fn receive_at_once(&self, kind: RequestKind) -> bool {
         if !self.is_alone.load(Ordering::Relaxed) || self.pending.callers() > 1 {
             return false;
         }
         let mut replies = self.replies.lock();
         let Replies { reader, spins } = &mut *replies;
         // The task may have delivered the reply already.
-        if self.pending.callers() == 1 && reader.spin(&mut spins[usize::from(kind)], REPLY_SPIN) {
+        if self.pending.callers() == 1 && reader.spin(&mut spins[kind as usize], REPLY_SPIN) {
             // An error is left to the task, which meets it or the end of the stream.
             while let Ok(Some(frame)) = reader.take() {
                 self.deliver(frame);

@@ -3,27 +3,22 @@
 //! Invariant: the reply is the one that the worker would send. Every other request, and every read
 //! that has to wait or fails, stays a message.
 
-use std::sync::LazyLock;
-
 use bytes::Bytes;
 use psdb_core::internal::protocol::{
-    Framed as _, Reply, RequestOptions, ShardEnvelope, ShardRequest, ShardResponse, kind_of_request,
+    Framed as _, Reply, RequestKind, RequestOptions, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use psdb_core::internal::transport::{Message, Service, Transport};
-use psdb_core::internal::types::DatabaseId;
-
-/// Keeps other requests from being decoded twice.
-static KIND_OF_GET: LazyLock<Option<u8>> = LazyLock::new(|| {
-    kind_of_request(&ShardRequest::Get { database: DatabaseId(0), ids: Vec::new() }.to_frame())
-});
 
 /// The reply to `message`, if that is a plain read by id and [`Transport::get_at_once`] answers it.
 pub(super) fn reply_at_once(cluster: &dyn Transport, message: &Message) -> Option<Bytes> {
-    if message.service != Service::Shard || kind_of_request(&message.body) != *KIND_OF_GET {
+    // The kind keeps other requests from being decoded twice.
+    if message.service != Service::Shard
+        || RequestKind::of_message(&message.body) != RequestKind::Get
+    {
         return None;
     }
     let ShardEnvelope { request, options } = ShardEnvelope::from_frame(&message.body).ok()?;
-    let ShardRequest::Get { database, ids } = request else { return None };
+    let ShardRequest::Get { database, ids, may_end_early: false } = request else { return None };
     if ids.len() != 1 || options != RequestOptions::default() {
         return None;
     }
@@ -38,7 +33,7 @@ mod tests {
 
     use std::time::Duration;
 
-    use psdb_core::internal::types::GroupId;
+    use psdb_core::internal::types::{DatabaseId, GroupId};
     use psdb_core::{Address, Cluster};
 
     use super::*;
@@ -52,7 +47,8 @@ mod tests {
         let transport = cluster.transport("client");
         let get = |database, ids: &[&str], max_age| {
             let ids = ids.iter().map(|id| (*id).into()).collect();
-            let mut envelope = ShardEnvelope::from(ShardRequest::Get { database, ids });
+            let mut envelope =
+                ShardEnvelope::from(ShardRequest::Get { database, ids, may_end_early: false });
             envelope.options.max_age = max_age;
             let (group, timeout) = (GroupId::of_shard(shard), Duration::from_secs(30));
             Message { service: Service::Shard, group, timeout, body: envelope.to_frame() }

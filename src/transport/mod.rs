@@ -29,6 +29,8 @@ mod handshake;
 mod link;
 mod protection;
 
+use psdb_core::internal::protocol::RequestKind;
+
 pub use address_book::{AddressBook, NodeEntry};
 pub use dialer::{Dialer, Lanes};
 pub use exchange::{LARGE_BYTES, MESSAGE_LIMIT_BYTES, QUEUE, in_batches, wanted_in_batches};
@@ -48,5 +50,5 @@ pub(crate) use {
 /// reader with a filter has one at each shard, and thousands would leave no room for writes.
 pub fn is_feed_poll(message: &crate::proto::internal::Message) -> bool {
     message.service() == crate::proto::internal::Service::Shard
-        && psdb_core::internal::protocol::is_feed_poll(&message.body)
+        && RequestKind::of_message(&message.body) == RequestKind::FeedPoll
 }

@@ -16,10 +16,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::codec::frame;
 use crate::env::{DiskStats, Env, SimDisk, Task};
 use crate::master::{Master, MasterOptions};
-use crate::protocol::{MasterRequest, Reply, ShardResponse, WorkerTraits};
+use crate::protocol::{Framed, MasterRequest, Reply, ShardResponse, WorkerTraits};
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
 use crate::storage::{Directory, DirectoryKind, PageCache, WalOptions};
@@ -147,7 +146,7 @@ impl Handler for NodeHandler {
             Service::Master => {
                 self.worker.is_none()
                     || !matches!(
-                        frame::decode(&message.body),
+                        Framed::from_frame(&message.body),
                         Ok(MasterRequest::GetActivity
                             | MasterRequest::CheckWorker
                             | MasterRequest::IsEncrypted

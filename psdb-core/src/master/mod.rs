@@ -49,12 +49,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
-use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Stop, Task};
 use crate::metadata::Metadata;
 use crate::protocol::{
-    Envelope, Framed as _, MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse,
+    Envelope, Framed, MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse,
 };
 use crate::raft::{
     Group, GroupOptions, LogHome, Permitted, ProposeError, RaftConfig, Repairs, Replacement,
@@ -346,7 +345,7 @@ impl Handler for Master {
                     None => self.shared.admission.refuse_replica(&message.body),
                 },
                 Service::Master => self.shared.master_message(&message).await,
-                Service::Shard => frame::encode(&Reply::<ShardResponse>::NotHere),
+                Service::Shard => Reply::<ShardResponse>::NotHere.to_frame(),
             }
         })
     }
@@ -360,28 +359,28 @@ impl Shared {
         match (decoded.as_ref().map(|envelope| &envelope.request), self.core.get()) {
             // A refusal would end masters that may still be the majority.
             (Ok(MasterRequest::Introduce(_)), Some(core)) if core.is_recovering() => {
-                frame::encode(&Reply::<MasterResponse>::NotLeader(None))
+                Reply::<MasterResponse>::NotLeader(None).to_frame()
             }
             (Ok(MasterRequest::EndHold { is_trial }), _) => {
                 if !*is_trial {
                     self.home.permitted().hold(false);
                 }
-                frame::encode(&Reply::Done(MasterResponse::Level(self.home.permitted().newest())))
+                Reply::Done(MasterResponse::Level(self.home.permitted().newest())).to_frame()
             }
             (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(who).await,
             (Ok(MasterRequest::GetSession), _) => {
-                frame::encode(&Reply::Done(MasterResponse::Session(None)))
+                Reply::Done(MasterResponse::Session(None)).to_frame()
             }
             (Ok(MasterRequest::GetRelease), _) => {
                 let release = NodeRelease::own(&self.options.name);
-                frame::encode(&Reply::Done(MasterResponse::Release(release)))
+                Reply::Done(MasterResponse::Release(release)).to_frame()
             }
             (Ok(MasterRequest::CheckMaster), Some(core)) => {
                 let check = core.check(&self.home, message.timeout).await;
-                frame::encode(&Reply::Done(MasterResponse::Checked(Box::new(check))))
+                Reply::Done(MasterResponse::Checked(Box::new(check))).to_frame()
             }
             (_, Some(core)) => core.master_message(decoded, message.timeout).await,
-            (_, None) => frame::encode(&Reply::<MasterResponse>::NotLeader(None)),
+            (_, None) => Reply::<MasterResponse>::NotLeader(None).to_frame(),
         }
     }
 
@@ -575,9 +574,9 @@ impl Core {
         at: &Address,
         request: &MasterRequest,
     ) -> Option<Result<MasterResponse>> {
-        let (service, group, body) = (Service::Master, GroupId::METADATA, frame::encode(request));
+        let (service, group, body) = (Service::Master, GroupId::METADATA, request.to_frame());
         let message = Message { service, group, timeout: NODE_TIMEOUT, body };
-        match frame::decode(&self.transport.call(at, message).await.ok()?).ok()? {
+        match Framed::from_frame(&self.transport.call(at, message).await.ok()?).ok()? {
             Reply::Done(response) => Some(Ok(response)),
             Reply::Failed(error) => Some(Err(error)),
             Reply::NotLeader(_) | Reply::NotHere => Some(Err(Error::unexpected_response("a node"))),

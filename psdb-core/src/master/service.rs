@@ -16,11 +16,13 @@ use super::Core;
 use super::databases::list;
 use super::health::Health;
 use super::retries::{ClientWrite, Sender};
-use crate::codec::{PageKey, frame};
+use crate::codec::PageKey;
+use crate::codec::frame::FrameError;
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Envelope, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
-    MasterResponse, Ownable as _, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
+    DatabaseInfo, DatabaseState, Envelope, Framed as _, Heartbeat, HeartbeatReply, MasterInfo,
+    MasterRequest, MasterResponse, Ownable as _, Reply, ShardInfo, ShardLoad, WorkerInfo,
+    WorkerStatus,
 };
 use crate::raft::ProposeError;
 use crate::sharding::Placement;
@@ -33,7 +35,7 @@ impl Core {
     /// Answers one request to the masters.
     pub(super) async fn master_message(
         &self,
-        request: std::result::Result<Envelope<MasterRequest>, frame::FrameError>,
+        request: std::result::Result<Envelope<MasterRequest>, FrameError>,
         timeout: Duration,
     ) -> Bytes {
         let is_heartbeat =
@@ -42,7 +44,7 @@ impl Core {
             Ok(request) => self.answer(request, timeout).await,
             Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
         };
-        frame::encode(&match answer {
+        let reply = match answer {
             Ok(response) => Reply::Done(response),
             Err(ProposeError::NotLeader(leader)) => Reply::NotLeader(leader),
             Err(ProposeError::PutOff(_)) => {
@@ -56,7 +58,8 @@ impl Core {
                 Reply::Failed(Error::Unavailable { what, reason, outcome: Outcome::Unknown })
             }
             Err(ProposeError::Failed(error)) => Reply::Failed(error),
-        })
+        };
+        reply.to_frame()
     }
 
     async fn answer(

@@ -593,16 +593,12 @@ impl ShardRequest {
                 ..
             }) => (operation_of_commits(commits), database),
             ShardRequest::Commit(CommitRequest { database, .. }) => (Operation::Update, database),
-            ShardRequest::Get { database, .. } | ShardRequest::GetFirst { database, .. } => {
-                (Operation::Get, database)
-            }
+            ShardRequest::Get { database, .. } => (Operation::Get, database),
             ShardRequest::Query { database, .. } | ShardRequest::CountWords { database, .. } => {
                 (Operation::Query, database)
             }
             // The worker only reads, and only from this database, whatever the lookups say.
-            ShardRequest::Lookups(lookups) | ShardRequest::ReplicaLookups(lookups) => {
-                (Operation::Query, &lookups.database)
-            }
+            ShardRequest::Lookups(lookups) => (Operation::Query, &lookups.database),
             // The documents of a join are a part of the request, so the worker reads no others.
             ShardRequest::Pipeline { database, .. } => (Operation::Pipeline, database),
             ShardRequest::Count { database, .. } => (Operation::Count, database),

@@ -1,14 +1,9 @@
-//! The envelope of a request: its options, which a later release can extend.
+//! The envelope of a request: its options, and its kind for those who only pass it on.
 //!
-//! bincode cannot add a field to a message. So the frame of an envelope says which options follow,
-//! with one bit for each:
-//!
-//! ```text
-//! | bits u64 | request | the value of each option whose bit is set, lowest bit first |
-//! ```
-//! A node refuses a request with an unknown bit among the lower 32. It ignores an unknown higher
-//! bit and its value, so those are for hints. A new option takes the next free bit of its half. A
-//! request without options is sent by itself, in an ordinary frame.
+//! Every request is sent in an envelope. A later release adds an option as the last field of
+//! [`RequestOptions`], with `#[serde(default)]`. An earlier node skips it, which suits a hint. An
+//! option that a node must understand needs a level (`raft::state::level`): a client sets it
+//! only when the group has that level.
 //!
 //! Invariant: no request has another request inside, except lookups. So permissions are checked on
 //! the request in the envelope.
@@ -17,23 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::ser::{SerializeTuple as _, Serializer};
 use serde::{Deserialize, Serialize};
 
 use super::{Framed, MasterRequest, RequestOwner, Seen, ShardRequest, TransactionRequest};
-use crate::codec::frame::{self, ENVELOPE_VERSION, FrameError};
+use crate::codec::frame::FrameError;
+use crate::codec::wire;
 use crate::query::Bindings;
-
-const OWNER: u64 = 1;
-const BINDINGS: u64 = 1 << 1;
-const MAX_AGE: u64 = 1 << 2;
-const READ_FROM: u64 = 1 << 3;
-const FEED_SNAPSHOT: u64 = 1 << 32;
-/// The bits that a node has to know and this release does not.
-const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM);
-
-/// The number of the variant [`ShardRequest::Feed`].
-const FEED_VARIANT: u8 = 28;
 
 /// A request with its options.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +32,7 @@ pub struct Envelope<R> {
 pub type ShardEnvelope = Envelope<ShardRequest>;
 
 /// The options of a request.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RequestOptions {
     /// Who sends a write.
@@ -64,6 +48,7 @@ pub struct RequestOptions {
     pub(crate) is_feed_snapshot: bool,
     /// Whether no other message of this write was sent, or will be after a refusal. It is not
     /// encoded, because a network may deliver a message twice.
+    #[serde(skip)]
     pub(crate) is_only_message: bool,
 }
 
@@ -114,126 +99,155 @@ impl ShardEnvelope {
     }
 }
 
-/// Whether a message to a shard asks for records of a feed. Only its first bytes are read. Do not
-/// use this for permissions: the sender can encode the same request in other ways.
-pub fn is_feed_poll(body: &[u8]) -> bool {
-    kind_of_request(body) == Some(FEED_VARIANT)
+/// What a request asks for, roughly. A transport reads it without decoding the request, to choose a
+/// queue or a shortcut. Do not use it for permissions: the sender chooses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "u8", into = "u8")]
+pub enum RequestKind {
+    /// Any other request, and a kind of a later release.
+    Other,
+    /// A read by ids.
+    Get,
+    /// Short reads on all shards of a worker.
+    Lookups,
+    /// The start of a query.
+    Query,
+    /// A write.
+    Commit,
+    /// A request of a transaction or a snapshot.
+    Transaction,
+    /// A long poll for records of a feed.
+    FeedPoll,
 }
 
-/// A number that all messages to a shard with the same variant of request have. Like
-/// [`is_feed_poll`], it is only a hint.
-pub fn kind_of_request(body: &[u8]) -> Option<u8> {
-    let payload = frame::unchecked_payload(body);
-    if frame::version_of(body) != Some(ENVELOPE_VERSION) {
-        return payload.first().copied();
-    }
-    frame::read_bare::<(u64, u8)>(payload).map(|((_bits, variant), _)| variant)
-}
-
-/// The payload of the frame of an envelope: its bits, its request and its options.
-struct Payload<'a, R>(u64, &'a Envelope<R>);
-
-impl<R: Serialize> Serialize for Payload<'_, R> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Payload(bits, Envelope { request, options }) = self;
-        // bincode writes no length for a tuple.
-        let mut values = serializer.serialize_tuple(0)?;
-        values.serialize_element(bits)?;
-        values.serialize_element(request)?;
-        options.owner.iter().try_for_each(|owner| values.serialize_element(owner))?;
-        if bits & BINDINGS != 0 {
-            values.serialize_element(&options.bindings)?;
-        }
-        options.max_age.iter().try_for_each(|age| values.serialize_element(age))?;
-        options.read_from.iter().try_for_each(|from| values.serialize_element(from))?;
-        values.end()
-    }
-}
-
-/// Encodes an envelope whose request takes about `size_bytes`.
-fn encode<R: Serialize>(envelope: &Envelope<R>, size_bytes: usize) -> Bytes {
-    let RequestOptions {
-        owner,
-        bindings,
-        max_age,
-        read_from,
-        is_feed_snapshot,
-        is_only_message: _,
-    } = &envelope.options;
-    let present = [
-        (OWNER, owner.is_some()),
-        (BINDINGS, !bindings.is_empty()),
-        (MAX_AGE, max_age.is_some()),
-        (READ_FROM, read_from.is_some()),
-        (FEED_SNAPSHOT, *is_feed_snapshot),
+impl RequestKind {
+    /// All kinds, in the order of their numbers.
+    pub const ALL: [RequestKind; 7] = [
+        RequestKind::Other,
+        RequestKind::Get,
+        RequestKind::Lookups,
+        RequestKind::Query,
+        RequestKind::Commit,
+        RequestKind::Transaction,
+        RequestKind::FeedPoll,
     ];
-    match present.iter().filter(|(_, is_set)| *is_set).fold(0, |bits, (bit, _)| bits | bit) {
-        0 => frame::encode_sized(frame::VERSION, &envelope.request, size_bytes),
-        bits => {
-            let size_bytes = size_bytes + bindings.size_bytes();
-            frame::encode_sized(ENVELOPE_VERSION, &Payload(bits, envelope), size_bytes)
+
+    /// The kind that the envelope of a request names.
+    pub fn of_message(body: &[u8]) -> RequestKind {
+        /// The first field of [`Sent`].
+        #[derive(Deserialize)]
+        struct Head {
+            kind: RequestKind,
         }
+
+        wire::peek::<Head>(body).map_or(RequestKind::Other, |head| head.kind)
     }
 }
 
-fn decode<R: DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, FrameError> {
-    if frame::version_of(bytes) != Some(ENVELOPE_VERSION) {
-        return Ok(frame::decode::<R>(bytes)?.into());
+impl From<u8> for RequestKind {
+    fn from(number: u8) -> RequestKind {
+        RequestKind::ALL.get(usize::from(number)).copied().unwrap_or(RequestKind::Other)
+    }
+}
+
+impl From<RequestKind> for u8 {
+    fn from(kind: RequestKind) -> u8 {
+        kind as u8
+    }
+}
+
+/// An envelope as it is sent. A sender has references in it.
+#[derive(Serialize, Deserialize)]
+struct Sent<R, O> {
+    kind: RequestKind,
+    request: R,
+    options: O,
+}
+
+/// What an envelope has to know about its request.
+trait Enclosed: Serialize + DeserializeOwned {
+    fn kind(&self) -> RequestKind {
+        RequestKind::Other
     }
 
-    let rest = &mut frame::payload_of(ENVELOPE_VERSION, bytes)?;
-    let bits: u64 = take(rest)?;
-    if bits & UNKNOWN != 0 {
-        return Err(FrameError::Payload("it has an option of a later release".into()));
+    /// About how many bytes the documents in the request take.
+    fn documents_bytes(&self) -> usize {
+        0
     }
-    let has = |bit| bits & bit != 0;
-    let request = take(rest)?;
-    let options = RequestOptions {
-        owner: has(OWNER).then(|| take(rest)).transpose()?,
-        bindings: has(BINDINGS).then(|| take(rest)).transpose()?.unwrap_or_default(),
-        max_age: has(MAX_AGE).then(|| take(rest)).transpose()?,
-        read_from: has(READ_FROM).then(|| take(rest)).transpose()?,
-        is_feed_snapshot: has(FEED_SNAPSHOT),
-        is_only_message: false,
-    };
+}
+
+impl Enclosed for MasterRequest {}
+
+impl Enclosed for ShardRequest {
+    fn kind(&self) -> RequestKind {
+        match self {
+            ShardRequest::Get { .. } => RequestKind::Get,
+            ShardRequest::Lookups(_) => RequestKind::Lookups,
+            ShardRequest::Commit(_) => RequestKind::Commit,
+            ShardRequest::Transaction(_) => RequestKind::Transaction,
+            ShardRequest::Feed(_) => RequestKind::FeedPoll,
+            request if request.query().is_some() => RequestKind::Query,
+            _ => RequestKind::Other,
+        }
+    }
+
+    fn documents_bytes(&self) -> usize {
+        self.size_bytes()
+    }
+}
+
+fn encode<R: Enclosed>(request: &R, options: &RequestOptions) -> Bytes {
+    let size_bytes = request.documents_bytes() + options.bindings.size_bytes();
+    wire::encode_sized(&Sent { kind: request.kind(), request, options }, size_bytes)
+}
+
+fn decode<R: Enclosed>(bytes: &[u8]) -> Result<Envelope<R>, FrameError> {
+    let Sent::<R, RequestOptions> { kind, request, options } = wire::decode(bytes)?;
+    // Polls have limits of their own, and a sender must not choose which limits apply.
+    if (kind == RequestKind::FeedPoll) != (request.kind() == RequestKind::FeedPoll) {
+        return Err(FrameError::Payload("the request is not of the kind that it names".into()));
+    }
     Ok(Envelope { request, options })
 }
 
-/// Reads the next value of a payload.
-fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, FrameError> {
-    let unreadable = || FrameError::Payload("its request or an option is not known".into());
-    let (value, after) = frame::read_bare(rest).ok_or_else(unreadable)?;
-    *rest = after;
-    Ok(value)
+macro_rules! framed_requests {
+    ($($request:ty),*) => {$(
+        impl Framed for Envelope<$request> {
+            #[inline(never)]
+            fn to_frame(&self) -> Bytes {
+                encode(&self.request, &self.options)
+            }
+
+            #[inline(never)]
+            fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
+                decode(bytes)
+            }
+        }
+
+        /// A request by itself stands for an envelope without options.
+        impl Framed for $request {
+            #[inline(never)]
+            fn to_frame(&self) -> Bytes {
+                encode(self, &RequestOptions::default())
+            }
+
+            #[inline(never)]
+            fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
+                let Envelope { request, options } = Envelope::<Self>::from_frame(bytes)?;
+                if options != RequestOptions::default() {
+                    return Err(FrameError::Payload("this request takes no options".into()));
+                }
+                Ok(request)
+            }
+        }
+    )*};
 }
 
-impl Framed for ShardEnvelope {
-    #[inline(never)]
-    fn to_frame(&self) -> Bytes {
-        encode(self, self.request.size_bytes())
-    }
-
-    #[inline(never)]
-    fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
-        decode(bytes)
-    }
-}
-
-impl Framed for Envelope<MasterRequest> {
-    #[inline(never)]
-    fn to_frame(&self) -> Bytes {
-        encode(self, 0)
-    }
-
-    #[inline(never)]
-    fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
-        decode(bytes)
-    }
-}
+framed_requests!(MasterRequest, ShardRequest);
 
 #[cfg(test)]
 mod tests {
-    //! Proves that each set of options survives its frame, and what happens to unknown options.
+    //! Proves that each set of options survives its frame, also between releases.
 
     use super::*;
     use crate::protocol::shard_calls::{Count, ShardCall as _};
@@ -267,14 +281,14 @@ mod tests {
                 let envelope = Envelope { request, options };
                 let frame = envelope.to_frame();
                 assert_eq!(ShardEnvelope::from_frame(&frame), Ok(envelope));
-                assert!(!is_feed_poll(&frame));
+                assert_eq!(RequestKind::of_message(&frame), RequestKind::Query);
             }
         }
     }
 
     #[test]
     fn the_kind_of_a_request_does_not_depend_on_its_options() {
-        let kind = |envelope: ShardEnvelope| kind_of_request(&envelope.to_frame()).unwrap();
+        let kind = |envelope: ShardEnvelope| RequestKind::of_message(&envelope.to_frame());
         assert_eq!(kind(count()), kind(count().request.into()));
         assert_eq!(kind(count()), kind(count().reading(ReadFrom::Pinned(4))));
         assert_ne!(kind(count()), kind(ShardRequest::ReadIndex.into()));
@@ -287,16 +301,43 @@ mod tests {
         assert_eq!(ShardEnvelope::from_frame(&envelope.to_frame()), Ok(envelope));
     }
 
+    /// [`RequestOptions`] with an invented option.
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct LaterOptions {
+        owner: Option<RequestOwner>,
+        bindings: Bindings,
+        max_age: Option<Duration>,
+        read_from: Option<ReadFrom>,
+        is_feed_snapshot: bool,
+        #[serde(default)]
+        invented: Option<String>,
+    }
+
     #[test]
-    fn only_an_unknown_hint_is_ignored() {
-        let (request, age) = (ShardRequest::ReadIndex, Duration::from_secs(5));
-        let with = |bit: u64| {
-            let payload = (MAX_AGE | bit, &request, age, "the value of a later option");
-            ShardEnvelope::from_frame(&frame::encode_as(ENVELOPE_VERSION, &payload))
-        };
-        assert_eq!(with(1 << 34).map(|it| it.options.max_age), Ok(Some(age)));
-        assert!(matches!(with(1 << 5), Err(FrameError::Payload(_))));
-        assert!(matches!(with(1 << 31), Err(FrameError::Payload(_))));
+    fn releases_with_and_without_an_option_read_each_other() {
+        let (request, max_age) = (count().request, Some(Duration::from_secs(5)));
+        let options = RequestOptions { max_age, ..RequestOptions::default() };
+        let today = Envelope { request: request.clone(), options };
+        let later = |invented| LaterOptions { max_age, invented, ..LaterOptions::default() };
+
+        let read: Sent<ShardRequest, LaterOptions> = wire::decode(&today.to_frame()).unwrap();
+        assert_eq!((&read.request, read.options), (&request, later(None)));
+
+        let sent = Sent { kind: RequestKind::Query, request, options: later(Some("new".into())) };
+        assert_eq!(ShardEnvelope::from_frame(&wire::encode(&sent)), Ok(today));
+    }
+
+    #[test]
+    fn each_kind_has_its_number_and_an_unknown_one_is_harmless() {
+        assert_eq!(RequestKind::ALL.map(u8::from).map(RequestKind::from), RequestKind::ALL);
+        assert_eq!(RequestKind::from(200), RequestKind::Other);
+    }
+
+    #[test]
+    fn another_request_cannot_pass_as_a_poll() {
+        let Envelope { request, options } = count();
+        let frame = wire::encode(&Sent { kind: RequestKind::FeedPoll, request, options });
+        assert!(matches!(ShardEnvelope::from_frame(&frame), Err(FrameError::Payload(_))));
     }
 
     #[test]
@@ -305,7 +346,9 @@ mod tests {
         let poll =
             FeedRequest { database: DatabaseId(1), feed: 0, stamp, wanted: Wanted::All, wait };
         let poll = ShardEnvelope::from(ShardRequest::Feed(poll.into()));
-        assert!(is_feed_poll(&poll.to_frame()));
-        assert!(is_feed_poll(&poll.owned_by(Some(RequestOwner::default())).to_frame()));
+        for poll in [poll.clone(), poll.owned_by(Some(RequestOwner::default()))] {
+            assert_eq!(RequestKind::of_message(&poll.to_frame()), RequestKind::FeedPoll);
+            assert_eq!(ShardEnvelope::from_frame(&poll.to_frame()), Ok(poll));
+        }
     }
 }

@@ -1,19 +1,20 @@
-//! The encoding of whole messages, for the programs around this crate.
+//! The encoding of whole messages. That of requests is in `envelope`.
 //!
-//! [`frame::encode`] and [`frame::decode`] are generic, so a crate that calls them compiles the
+//! [`wire::encode`] and [`wire::decode`] are generic, so a crate that calls them compiles the
 //! code of every type in a message again. These functions are compiled once, here.
 
 use bytes::Bytes;
 
-use super::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
-use crate::codec::frame::{self, FrameError};
+use super::{MasterResponse, Reply, ShardResponse};
+use crate::codec::frame::FrameError;
+use crate::codec::wire;
 
 /// A message between nodes and clients.
 pub trait Framed: Sized {
-    /// As [`frame::encode`].
+    /// As [`wire::encode`].
     fn to_frame(&self) -> Bytes;
 
-    /// As [`frame::decode`].
+    /// As [`wire::decode`].
     fn from_frame(bytes: &[u8]) -> Result<Self, FrameError>;
 }
 
@@ -22,15 +23,15 @@ macro_rules! framed {
         impl Framed for $message {
             #[inline(never)]
             fn to_frame(&self) -> Bytes {
-                frame::encode(self)
+                wire::encode(self)
             }
 
             #[inline(never)]
             fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
-                frame::decode(bytes)
+                wire::decode(bytes)
             }
         }
     )*};
 }
 
-framed!(MasterRequest, ShardRequest, Reply<()>, Reply<MasterResponse>, Reply<ShardResponse>);
+framed!(Reply<()>, Reply<MasterResponse>, Reply<ShardResponse>);

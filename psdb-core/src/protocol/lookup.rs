@@ -4,10 +4,10 @@
 //! may be old without its knowing. But each worker also reports on its replicas, and the client
 //! uses an answer only if a majority of the shard's voters agrees with the replica that gave it.
 //!
-//! | request | who answers | the voters agree on |
+//! | `asks_any_replica` | who answers | the voters agree on |
 //! |---|---|---|
-//! | `Lookups` | the leader | the term |
-//! | `ReplicaLookups` | any replica that has applied its whole log | the end of the log |
+//! | no | the leader | the term |
+//! | yes | any replica that has applied its whole log | the end of the log |
 //!
 //! **See also:** `raft::group::reads::report` for why this is linearizable.
 
@@ -26,6 +26,8 @@ pub struct Lookups {
     pub shards: Vec<ShardId>,
     /// The reads that this worker is to answer.
     pub lookups: Vec<Lookup>,
+    /// Whether replicas that do not lead answer too.
+    pub asks_any_replica: bool,
 }
 
 /// One read, for some shards.
@@ -37,7 +39,7 @@ pub struct Lookup {
     pub shards: Vec<ShardId>,
 }
 
-/// The answer to [`Lookups`].
+/// The answer to [`Lookups`] that only leaders answer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LookedUp {
     /// A report of each requested shard that has a replica on this worker.
@@ -62,7 +64,7 @@ pub struct TermReport {
     pub voters: Option<Vec<NodeId>>,
 }
 
-/// The answer to [`super::ShardRequest::ReplicaLookups`].
+/// The answer to [`Lookups`] that any replica may answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaLookedUp {
     /// A report of each requested shard that has a replica on this worker.

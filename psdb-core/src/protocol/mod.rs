@@ -1,7 +1,10 @@
 //! The requests and replies that masters and shards understand.
 //!
-//! Both sides encode them with `codec::frame`. So a damaged message, or one of another version, is
-//! an error and never a wrong answer. The options of a request are in its `envelope`.
+//! Both sides encode them with [`Framed`]. So a damaged message is an error and never a wrong
+//! answer. The options of a request are in its `envelope`.
+//!
+//! A new field or variant goes last, and a new field has `#[serde(default)]` (`codec::wire`). A
+//! type that is also stored in bincode cannot gain a field.
 //!
 //! **See also:** `raft::network::message` for the messages between the replicas of a group.
 
@@ -56,7 +59,7 @@ pub(crate) use constraint::VIOLATOR_EXAMPLES;
 pub use constraint::{ConstraintRequest, ConstraintResponse};
 pub use definition::{Definition, DefinitionName, Pending};
 pub(crate) use envelope::ReadFrom;
-pub use envelope::{Envelope, RequestOptions, ShardEnvelope, is_feed_poll, kind_of_request};
+pub use envelope::{Envelope, RequestKind, RequestOptions, ShardEnvelope};
 pub(crate) use feed::SNAPSHOT_PAGE_BYTES;
 pub use feed::{
     Clearing, FeedOrder, FeedPage, FeedRequest, FeedSettings, FeedState, Stamp, Wanted,

@@ -64,6 +64,9 @@ pub enum ShardRequest {
         database: DatabaseId,
         /// The ids. The documents are returned in this order.
         ids: Vec<DocumentId>,
+        /// Whether the answer may lack the last documents. It then ends after the one with which
+        /// it reaches 1 MiB, or before one that is locked.
+        may_end_early: bool,
     },
     /// Starts a query. The results are linearizable at its start.
     Query {
@@ -172,14 +175,6 @@ pub enum ShardRequest {
         /// documents.
         known: Vec<(DatabaseId, u64)>,
     },
-    /// As [`ShardRequest::Get`], but the answer ends after the document with which it reaches
-    /// 1 MiB.
-    GetFirst {
-        /// The database.
-        database: DatabaseId,
-        /// The ids. The documents are returned in this order.
-        ids: Vec<DocumentId>,
-    },
     /// Returns the level of the group.
     Level,
     /// Writes documents.
@@ -232,8 +227,6 @@ pub enum ShardRequest {
         /// The handle of the query.
         handle: u64,
     },
-    /// As [`ShardRequest::Lookups`], for replicas that need not lead.
-    ReplicaLookups(Lookups),
     /// A part of a resharding, from the masters.
     Transit(Box<super::TransitRequest>),
     /// Changes the copy of a migration.
@@ -656,7 +649,7 @@ pub enum ShardResponse {
     Level(u32),
     /// The answer to a [`ShardRequest::Commit`].
     Committed(Box<Committed>),
-    /// The answer to [`ShardRequest::Lookups`].
+    /// The answer to [`ShardRequest::Lookups`] that only leaders answer.
     LookedUp(LookedUp),
     /// The answer to [`ShardRequest::Transaction`].
     Transaction(TransactionResponse),
@@ -676,7 +669,7 @@ pub enum ShardResponse {
     StatsOf(Vec<Option<ShardStats>>),
     /// The answer to [`ShardRequest::KeepCursor`].
     CursorKept,
-    /// The answer to [`ShardRequest::ReplicaLookups`].
+    /// The answer to [`ShardRequest::Lookups`] that any replica may answer.
     ReplicaLookedUp(ReplicaLookedUp),
     /// The answer to [`ShardRequest::Transit`].
     Transit(Box<super::TransitResponse>),

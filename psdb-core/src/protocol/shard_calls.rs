@@ -100,11 +100,12 @@ macro_rules! calls {
 }
 
 calls! {
-    Get { database: DatabaseId, id: DocumentId } = ShardRequest::Get { database, ids: vec![id] };
+    Get { database: DatabaseId, id: DocumentId }
+        = ShardRequest::Get { database, ids: vec![id], may_end_early: false };
         -> Option<Bytes>
         { ShardResponse::Documents(mut found) if found.len() == 1 => found.pop().flatten() }
     GetFirst { database: DatabaseId, ids: Vec<DocumentId> }
-        = ShardRequest::GetFirst { database, ids };
+        = ShardRequest::Get { database, ids, may_end_early: true };
         -> Vec<Option<Bytes>> { ShardResponse::Documents(found) => found }
 
     Find { database: DatabaseId, handle: u64, query: super::Query }

@@ -99,7 +99,7 @@ impl Reads {
     /// The documents that the answer to a request depends on; `None` if it is no read of documents.
     pub(crate) fn of_request(Envelope { request, options }: &ShardEnvelope) -> Option<Reads> {
         let (database, filter, strict) = match request {
-            ShardRequest::Get { database, ids } | ShardRequest::GetFirst { database, ids } => {
+            ShardRequest::Get { database, ids, .. } => {
                 return Some(Reads::of_keys(*database, ids.iter().map(key_of).collect()));
             }
             // Every write changes these counts, so a transaction does not check them.

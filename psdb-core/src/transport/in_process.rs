@@ -32,10 +32,9 @@ use tokio::sync::{Notify, oneshot};
 use super::bundle::Bundles;
 use super::fault::{Fate, Faults};
 use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError, Unencoded};
-use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, task};
-use crate::protocol::{Reply, ShardResponse};
+use crate::protocol::{Framed as _, Reply, ShardResponse};
 use crate::query::{Brief, BriefAnswer};
 use crate::sorted::SortedMap;
 use crate::types::{Address, DatabaseId, DocumentId, Outcome, ShardId};
@@ -498,12 +497,12 @@ fn timed_out(to: &Address, timeout: Duration) -> TransportError {
 }
 
 fn is_done(reply: &Bytes) -> bool {
-    matches!(frame::decode::<Reply<ShardResponse>>(reply), Ok(Reply::Done(_)))
+    matches!(Reply::<ShardResponse>::from_frame(reply), Ok(Reply::Done(_)))
 }
 
 /// Whether a reply says that the node has done nothing, and that the caller may try again.
 fn is_refusal(reply: &Bytes) -> bool {
-    match frame::decode::<Reply<()>>(reply) {
+    match Reply::<()>::from_frame(reply) {
         Ok(Reply::NotLeader(_) | Reply::NotHere) => true,
         Ok(Reply::Failed(error)) => error.is_retryable() && error.outcome() == Outcome::NotApplied,
         Ok(Reply::Done(())) | Err(_) => false,

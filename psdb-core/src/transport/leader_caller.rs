@@ -20,16 +20,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::BoxFuture;
 use super::successor::Successors;
 use super::{Message, Service, Transport, TransportError, Unencoded};
-use crate::codec::frame;
+use crate::codec::frame::FrameError;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::protocol::{Reply, ShardEnvelope, ShardResponse};
+use crate::protocol::{Framed, Reply, ShardEnvelope, ShardResponse};
 use crate::sorted::SortedMap;
 use crate::types::{
     Address, Case, Error, GroupId, Outcome, PlantedBug, Result, ShardId, is_planted,
@@ -151,7 +149,7 @@ impl LeaderCaller {
     /// # Errors
     ///
     /// The leader's error, or [`Error::Unavailable`] when no leader answered in time.
-    pub async fn call<Q: Serialize, A: DeserializeOwned>(
+    pub async fn call<Q: Framed, A>(
         &self,
         what: &str,
         service: Service,
@@ -159,10 +157,13 @@ impl LeaderCaller {
         candidates: &[Address],
         request: &Q,
         timeout: Duration,
-    ) -> Result<A> {
+    ) -> Result<A>
+    where
+        Reply<A>: Framed,
+    {
         let target = Target { what, service, group };
         let deadline = self.env.instant() + timeout;
-        let body = &frame::encode(request);
+        let body = &request.to_frame();
         let attempts = &mut Attempts::default();
         loop {
             let called = self.try_call(target, candidates, body, deadline, ATTEMPT, attempts).await;
@@ -183,7 +184,7 @@ impl LeaderCaller {
     /// # Errors
     ///
     /// [`CallError`].
-    pub async fn try_call<A: DeserializeOwned>(
+    pub async fn try_call<A>(
         &self,
         target: Target<'_>,
         candidates: &[Address],
@@ -191,7 +192,10 @@ impl LeaderCaller {
         deadline: Instant,
         attempt: Duration,
         attempts: &mut Attempts,
-    ) -> Result<(Address, A), CallError> {
+    ) -> Result<(Address, A), CallError>
+    where
+        Reply<A>: Framed,
+    {
         for round in 1.. {
             let mut queue = self.known_leader_first(target.group, candidates);
             let mut hints = 0;
@@ -285,7 +289,7 @@ impl LeaderCaller {
 
     /// Asks the candidates in their order until one answers. Returns that candidate with its
     /// answer; `None` if no candidate answers. Use it for requests that any replica may answer.
-    pub async fn ask_each<A: DeserializeOwned>(
+    pub async fn ask_each<A>(
         &self,
         target: Target<'_>,
         candidates: &[Address],
@@ -293,7 +297,10 @@ impl LeaderCaller {
         deadline: Instant,
         attempt: Duration,
         attempts: &mut Attempts,
-    ) -> Option<(Address, Result<A>)> {
+    ) -> Option<(Address, Result<A>)>
+    where
+        Reply<A>: Framed,
+    {
         for to in candidates {
             match self.attempt(target, to, body, deadline, attempt, attempts).await {
                 Step::Done(answer) => return Some((to.clone(), Ok(answer))),
@@ -313,7 +320,7 @@ impl LeaderCaller {
     }
 
     /// Sends the request to one node, and notes the result.
-    async fn attempt<A: DeserializeOwned>(
+    async fn attempt<A>(
         &self,
         target: Target<'_>,
         to: &Address,
@@ -321,7 +328,10 @@ impl LeaderCaller {
         deadline: Instant,
         attempt: Duration,
         attempts: &mut Attempts,
-    ) -> Step<A> {
+    ) -> Step<A>
+    where
+        Reply<A>: Framed,
+    {
         let left = deadline.elapsed_since(self.env.instant());
         if left.is_zero() {
             let too_late = || "the timeout ended before the request was sent".to_owned().into();
@@ -335,7 +345,7 @@ impl LeaderCaller {
         let message =
             Message { service: target.service, group: target.group, timeout, body: body.clone() };
         let reply = self.transport.call(to, message).await;
-        attempts.note_reply(to, reply.map(|reply| frame::decode(&reply)), timeout, &waited)
+        attempts.note_reply(to, reply.map(|reply| Framed::from_frame(&reply)), timeout, &waited)
     }
 
     /// Waits a short time before the next round. If the leader has too many requests, the pause is
@@ -403,7 +413,7 @@ impl Attempts {
     fn note_reply<A>(
         &mut self,
         to: &Address,
-        reply: Result<Result<Reply<A>, frame::FrameError>, TransportError>,
+        reply: Result<Result<Reply<A>, FrameError>, TransportError>,
         timeout: Duration,
         waited: &dyn Fn() -> Duration,
     ) -> Step<A> {

@@ -15,10 +15,9 @@ use std::time::Duration;
 
 use super::leader_caller::Target;
 use super::{BoxFuture, Message, Service, Transport};
-use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
+use crate::protocol::{Framed, MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
 use crate::sorted::SortedMap;
 use crate::types::{Address, GroupId};
 
@@ -127,12 +126,12 @@ impl Successors {
     ) -> Option<Address> {
         let call = |body| self.transport.call(to, Message { service, group, timeout, body });
         if service == Service::Master {
-            match frame::decode(&call(frame::encode(&MasterRequest::WhoLeads)).await.ok()?) {
+            match Framed::from_frame(&call(MasterRequest::WhoLeads.to_frame()).await.ok()?) {
                 Ok(Reply::Done(MasterResponse::Leader(leader))) => leader,
                 _ => None,
             }
         } else {
-            match frame::decode(&call(frame::encode(&ShardRequest::WhoLeads)).await.ok()?) {
+            match Framed::from_frame(&call(ShardRequest::WhoLeads.to_frame()).await.ok()?) {
                 Ok(Reply::Done(ShardResponse::Leader(leader))) => leader,
                 _ => None,
             }

@@ -30,7 +30,7 @@ impl Activity {
         use Operation::{Count, Get, Group, Pipeline, Query, Restore, Update};
         match request {
             ShardRequest::CloseCursor { .. } | ShardRequest::KeepCursor { .. } => None,
-            ShardRequest::Lookups(_) | ShardRequest::ReplicaLookups(_) => Some(&self.reads),
+            ShardRequest::Lookups(_) => Some(&self.reads),
             ShardRequest::Transaction(step)
                 if matches!(**step, TransactionRequest::Prepare { .. }) =>
             {

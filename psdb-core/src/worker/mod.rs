@@ -41,11 +41,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
-use crate::codec::frame;
 use crate::env::lock::{Mutex, RwLock, rank};
 use crate::env::{Env, Instant, Stop, Task};
 use crate::protocol::{
-    MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse, WorkerTraits,
+    Framed, MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse, WorkerTraits,
 };
 use crate::query::{Brief, BriefAnswer, Programs};
 use crate::raft::{Group, LogHome, Permitted, RaftConfig, Repairs};
@@ -463,7 +462,7 @@ impl Handler for Worker {
 impl Core {
     /// Answers a request to the masters. A worker can only tell about itself.
     async fn master_message(&self, message: &Message) -> Bytes {
-        let answer = match frame::decode(&message.body) {
+        let answer = match Framed::from_frame(&message.body) {
             Ok(MasterRequest::CheckWorker) => {
                 Ok(MasterResponse::Checked(Box::new(self.check(message.timeout).await)))
             }
@@ -491,7 +490,7 @@ impl Core {
             }
             _ => return self.not_a_master(),
         };
-        frame::encode(&answer.map_or_else(Reply::Failed, Reply::Done))
+        answer.map_or_else(Reply::Failed, Reply::Done).to_frame()
     }
 
     async fn raft_message(&self, group: GroupId, body: &[u8]) -> Bytes {

@@ -14,7 +14,7 @@ use super::read::fast_path::run_fast;
 use super::upkeep::expiry::Caller;
 use super::write::intent_wait::still_locked;
 use super::write::wait_queues::QueuePlace;
-use crate::codec::{EncodedDocument, frame};
+use crate::codec::EncodedDocument;
 use crate::env::Instant;
 use crate::protocol::{
     Envelope, Framed as _, IndexDefinition, MasterResponse, ReadFrom, Reads, Reply, ShardEnvelope,
@@ -25,7 +25,7 @@ use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::{Found, Message};
 use crate::types::{Case, DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
 
-/// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
+/// After how many bytes the answer to a [`ShardRequest::Get`] ends, if it may end early.
 pub(super) const FIRST_BYTES: usize = 1 << 20;
 /// The most bytes of documents for a [`ShardRequest::Get`], which may name one id many times. No
 /// message between processes is longer.
@@ -41,19 +41,19 @@ impl Core {
             let chosen = self.env.random_below(masters.len() as u64) as usize;
             masters[chosen].clone()
         });
-        frame::encode(&Reply::<MasterResponse>::NotLeader(any))
+        Reply::<MasterResponse>::NotLeader(any).to_frame()
     }
 
     /// Answers one request to a shard.
     pub(super) async fn shard_message(self: &Arc<Self>, message: &Message) -> Bytes {
         let Some(shard) = message.group.shard() else {
-            return frame::encode(&Reply::<ShardResponse>::NotHere);
+            return Reply::<ShardResponse>::NotHere.to_frame();
         };
         let replica = match self.replicas.get(shard) {
             Some(replica) => replica,
             None => match Box::pin(self.first_replica(shard, message)).await {
                 Ok(replica) => replica,
-                Err(reply) => return frame::encode(&reply),
+                Err(reply) => return reply.to_frame(),
             },
         };
 
@@ -62,7 +62,7 @@ impl Core {
             let decoded = ShardEnvelope::from_frame(&message.body);
             decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
         };
-        frame::encode(&self.reply((shard, &replica), &request, message.timeout).await)
+        self.reply((shard, &replica), &request, message.timeout).await.to_frame()
     }
 
     /// Answers the request that `request` returns. It is called once for each attempt.
@@ -193,7 +193,6 @@ impl Core {
                 Ok(ShardResponse::Level(replica.level()))
             }
             ShardRequest::Get { .. }
-            | ShardRequest::GetFirst { .. }
             | ShardRequest::Indexes { .. }
             | ShardRequest::FeedState { .. }
             | ShardRequest::Stats { .. } => {
@@ -221,10 +220,10 @@ impl Core {
             | ShardRequest::Count { .. } => {
                 Box::pin(self.query(shard, replica, envelope, timeout)).await
             }
-            ShardRequest::Lookups(lookups) => Box::pin(self.look_up(shard, lookups, timeout)).await,
-            ShardRequest::ReplicaLookups(lookups) => {
+            ShardRequest::Lookups(lookups) if lookups.asks_any_replica => {
                 Box::pin(self.look_up_in_replicas(shard, lookups)).await
             }
+            ShardRequest::Lookups(lookups) => Box::pin(self.look_up(shard, lookups, timeout)).await,
             ShardRequest::NextPage { handle, cursor } => {
                 Box::pin(self.next_page(shard, (handle, cursor), Vec::new(), timeout)).await
             }
@@ -345,7 +344,7 @@ impl Core {
         caller: Caller,
         timeout: Duration,
     ) -> Answer<(ShardRequest, ShardView)> {
-        if let ShardRequest::GetFirst { database, ids } = &mut envelope.request {
+        if let ShardRequest::Get { database, ids, may_end_early: true } = &mut envelope.request {
             let state = replica.whole_state()?;
             ids.truncate(
                 ids.iter().take_while(|id| state.is_settled(*database, Some(id))).count().max(1),
@@ -363,7 +362,7 @@ impl Core {
         request: ShardRequest,
     ) -> Answer<ShardResponse> {
         match request {
-            ShardRequest::Get { database, ids } => {
+            ShardRequest::Get { database, ids, may_end_early: false } => {
                 let count = ids.len();
                 match self.get(replica, state.readable(database)?, ids, GET_BYTES).await? {
                     ShardResponse::Documents(documents) if documents.len() < count => {
@@ -376,7 +375,7 @@ impl Core {
                     documents => Ok(documents),
                 }
             }
-            ShardRequest::GetFirst { database, ids } => {
+            ShardRequest::Get { database, ids, may_end_early: true } => {
                 self.get(replica, state.readable(database)?, ids, FIRST_BYTES).await
             }
             ShardRequest::Stats { database } => {

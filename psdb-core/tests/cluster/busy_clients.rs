@@ -9,9 +9,9 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::internal::codec::frame;
+use psdb_core::internal::codec::wire;
 use psdb_core::internal::env::{Disk as _, OpenMode};
-use psdb_core::internal::protocol::ShardRequest;
+use psdb_core::internal::protocol::{Framed, ShardRequest};
 use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Database, DocumentId, Error, Outcome};
 use serde_json::json;
@@ -41,13 +41,11 @@ impl Transport for Watched {
             self.requests.fetch_add(1, Ordering::Relaxed);
             if self.is_old
                 && matches!(
-                    frame::decode(&message.body),
-                    Ok(ShardRequest::GetFirst { .. }
-                        | ShardRequest::Lookups(_)
-                        | ShardRequest::ReplicaLookups(_))
+                    Framed::from_frame(&message.body),
+                    Ok(ShardRequest::Get { may_end_early: true, .. } | ShardRequest::Lookups(_))
                 )
             {
-                message.body = frame::encode(&u32::MAX);
+                message.body = wire::encode(&u32::MAX);
             }
         }
         Box::pin(self.inner.call(to, message).inspect(|reply| {

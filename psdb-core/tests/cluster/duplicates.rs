@@ -5,25 +5,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use psdb_core::env::Env;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::Reply;
+use psdb_core::internal::protocol::{Framed as _, Reply, ShardResponse};
 use psdb_core::internal::transport::in_process::Network;
 use psdb_core::internal::transport::{BoxFuture, Handler, Message, Service};
 use psdb_core::internal::types::GroupId;
 use tokio::sync::Mutex;
 
 /// Gives its replies from the last to the first.
-struct Node(Mutex<Vec<Reply<u8>>>);
+struct Node(Mutex<Vec<Reply<ShardResponse>>>);
 
 impl Handler for Node {
     fn handle(&self, _: Message) -> BoxFuture<'_, Bytes> {
-        Box::pin(async { frame::encode(&self.0.lock().await.pop().expect("there are two copies")) })
+        Box::pin(async { self.0.lock().await.pop().expect("there are two copies").to_frame() })
     }
 }
 
 #[tokio::test]
 async fn a_refusal_of_one_copy_does_not_hide_the_answer_to_the_other() {
-    let done = || Reply::Done(7);
+    let done = || Reply::Done(ShardResponse::Level(7));
     for replies in [
         [Reply::NotLeader(None), done()],
         [done(), Reply::NotLeader(None)],
@@ -36,6 +35,6 @@ async fn a_refusal_of_one_copy_does_not_hide_the_answer_to_the_other() {
         let (service, timeout) = (Service::Shard, Duration::from_mins(1));
         let message = Message { service, group: GroupId(1), timeout, body: Bytes::new() };
         let reply = network.transport("client".into()).call(&"node".into(), message).await;
-        assert_eq!(reply.unwrap(), frame::encode(&done()));
+        assert_eq!(reply.unwrap(), done().to_frame());
     }
 }

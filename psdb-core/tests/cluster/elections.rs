@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use psdb_core::internal::codec::frame;
+use psdb_core::internal::codec::wire;
 use psdb_core::internal::raft::Role;
 use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
 use psdb_core::internal::types::Term;
@@ -167,7 +167,7 @@ struct Unknown(Arc<dyn Transport>);
 
 impl Transport for Unknown {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        self.0.call(to, Message { body: frame::encode(&u32::MAX), ..message })
+        self.0.call(to, Message { body: wire::encode(&u32::MAX), ..message })
     }
 }
 

@@ -12,8 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb_core::client::{NamedRequest, Retention};
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::{ShardRequest, TransactionRequest, UserKey};
+use psdb_core::internal::protocol::{Framed, ShardRequest, TransactionRequest, UserKey};
 use psdb_core::internal::storage::{PageCache, Store};
 use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
 use psdb_core::query::lambda;
@@ -492,7 +491,7 @@ impl Transport for Replacing {
         Box::pin(async move {
             // A snapshot ends with a message that the copy does not wait for.
             let is_awaited = !matches!(
-                frame::decode(&message.body),
+                Framed::from_frame(&message.body),
                 Ok(ShardRequest::Transaction(request))
                     if matches!(*request, TransactionRequest::Unpin { .. })
             );

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use psdb_core::client::NamedRequest;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::ShardRequest;
+use psdb_core::internal::protocol::{Framed, ShardRequest};
 use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster};
 use serde_json::json;
@@ -29,11 +28,12 @@ impl Transport for Measuring {
         mut message: Message,
     ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         if message.service == Service::Shard
-            && let Ok(ShardRequest::Get { database, ids }) = frame::decode(&message.body)
+            && let Ok(ShardRequest::Get { database, ids, may_end_early: false }) =
+                Framed::from_frame(&message.body)
             && let [id] = &ids[..]
         {
             let ids = vec![id.clone(); self.repetitions];
-            message.body = frame::encode(&ShardRequest::Get { database, ids });
+            message.body = ShardRequest::Get { database, ids, may_end_early: false }.to_frame();
         }
 
         let to = to.clone();

@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::{Lookup, Lookups, Reply, ShardRequest, ShardResponse};
+use psdb_core::internal::protocol::{Framed, Lookup, Lookups, Reply, ShardRequest, ShardResponse};
 use psdb_core::internal::raft::Role;
 use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::internal::types::{DatabaseId, GroupId};
@@ -36,9 +35,9 @@ struct Counting {
 impl Transport for Counting {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         if message.service == Service::Shard {
-            match frame::decode(&message.body) {
+            match Framed::from_frame(&message.body) {
                 Ok(ShardRequest::Level) => {}
-                Ok(ShardRequest::Lookups(_) | ShardRequest::ReplicaLookups(_)) => {
+                Ok(ShardRequest::Lookups(_)) => {
                     self.lookups.fetch_add(1, Ordering::Relaxed);
                 }
                 _ => _ = self.others.fetch_add(1, Ordering::Relaxed),
@@ -253,21 +252,31 @@ async fn a_worker_only_reads_only_one_database_and_not_too_much() {
     }
     let (notes, secrets) = (ids[0], ids[1]);
 
-    let get = |database: DatabaseId| ShardRequest::Get { database, ids: vec![id(0)] };
+    let get = |database: DatabaseId| ShardRequest::Get {
+        database,
+        ids: vec![id(0)],
+        may_end_early: false,
+    };
     let count =
         |database| ShardRequest::Count { database, handle: 1, filter: None, deny_full_scan: false };
     let clear = ShardRequest::ClearDatabase { database: notes, token: 1 };
     let requests = [get(secrets), count(secrets), clear, count(notes)];
     let shards = vec![ShardId(0)];
     let lookups = (requests.into_iter().chain(vec![get(notes); 5]))
-        .map(|request| Lookup { request: frame::encode(&request), shards: shards.clone() })
+        .map(|request| Lookup { request: request.to_frame(), shards: shards.clone() })
         .collect();
 
-    let body = frame::encode(&ShardRequest::Lookups(Lookups { database: notes, shards, lookups }));
+    let body = ShardRequest::Lookups(Lookups {
+        database: notes,
+        shards,
+        lookups,
+        asks_any_replica: false,
+    })
+    .to_frame();
     let group = GroupId::of_shard(ShardId(0));
     let message = Message { service: Service::Shard, group, timeout: TIMEOUT, body };
     let reply = cluster.transport("raw").call(&"worker-1".into(), message).await.expect("answers");
-    let Ok(Reply::Done(ShardResponse::LookedUp(reply))) = frame::decode(&reply) else {
+    let Ok(Reply::Done(ShardResponse::LookedUp(reply))) = Framed::from_frame(&reply) else {
         panic!("it is no answer to lookups")
     };
     let answered: Vec<_> = reply.answers.iter().map(Option::is_some).collect();

@@ -289,21 +289,30 @@ async fn one_read_too_many_is_refused_at_once() {
 #[test]
 fn endless_nesting_is_refused() {
     use psdb_core::Value;
-    use psdb_core::internal::codec::frame;
+    use psdb_core::internal::codec::{frame, wire};
     use psdb_core::internal::protocol::ShardResponse;
 
-    /// Repeats the bytes that `wrap` puts before `inner`.
+    /// Repeats the bytes that `wrap` puts before `inner`. If they begin a variant with named
+    /// fields, each level gets the length of those.
     fn check<T: serde::Serialize + serde::de::DeserializeOwned>(inner: T, wrap: fn(T) -> T) {
-        let header = frame::encode(&());
-        let plain = frame::encode(&inner).slice(header.len()..);
-        let wrapped = frame::encode(&wrap(inner)).slice(header.len()..);
+        let (mut plain, mut wrapped) = (Vec::new(), Vec::new());
+        wire::append_bare(&inner, &mut plain);
+        wire::append_bare(&wrap(inner), &mut wrapped);
         let before = wrapped.strip_suffix(&plain[..]).expect("the inner one comes last");
+        let has_fields = before[0] % 2 == 1;
 
         for (depth, is_accepted) in [(100_000, false), (3, true)] {
-            let checked = [&header[8..], &before.repeat(depth), &plain].concat();
-            let words = [checked.len() as u32, crc32fast::hash(&checked)].map(u32::to_le_bytes);
-            let decoded = frame::decode::<T>(&[words.as_flattened(), &checked].concat());
-            assert_eq!(decoded.is_ok(), is_accepted, "{}", std::any::type_name::<T>());
+            let mut payload = [&before.repeat(depth)[..], &plain].concat();
+            for start in (0..depth).filter(|_| has_fields).map(|level| level * before.len() + 6) {
+                let length = (payload.len() - start) as u32;
+                payload[start - 4..start].copy_from_slice(&length.to_le_bytes());
+            }
+            let mut message = Vec::new();
+            frame::write_with(frame::MESSAGE_VERSION, &mut message, |it| it.append(&mut payload));
+
+            let refusal = wire::decode::<T>(&message).err().map(|error| error.to_string());
+            assert_eq!(refusal.is_none(), is_accepted, "{}", std::any::type_name::<T>());
+            assert!(refusal.is_none_or(|text| text.contains("nested too deeply")));
         }
     }
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use psdb_core::client::{Group, StaleReads};
 use psdb_core::cluster::invariants::Invariants;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::{Reply, ShardRequest};
+use psdb_core::internal::protocol::{Framed, Reply, ShardRequest};
 use psdb_core::internal::raft::Role;
 use psdb_core::internal::transport::{Message, Service};
 use psdb_core::internal::types::GroupId;
@@ -120,11 +119,11 @@ async fn a_leader_without_followers_says_so_in_plain_words() {
     }
 
     // A client also asks the followers, and may report their failure instead.
-    let body = frame::encode(&ShardRequest::Get { database, ids: Vec::new() });
+    let body = ShardRequest::Get { database, ids: Vec::new(), may_end_early: false }.to_frame();
     let group = GroupId::of_shard(ShardId(0));
     let message = Message { service: Service::Shard, group, timeout: TIMEOUT, body };
     let reply = cluster.transport("client").call(&leader.expect("one leads"), message).await;
-    let reply: Reply<()> = frame::decode(&reply.expect("answers")).expect("decodes");
+    let reply: Reply<()> = Framed::from_frame(&reply.expect("answers")).expect("decodes");
     let Reply::Failed(error) = reply else { panic!("{reply:?}") };
     assert_eq!(error.to_string(), "shard 0 is unavailable: its leader cannot reach most replicas");
 }

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use psdb_core::ShardId;
 use psdb_core::env::Task;
-use psdb_core::internal::codec::frame;
 use psdb_core::internal::protocol::{
-    MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
+    Framed, MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
 };
 use psdb_core::internal::sharding::ShardMap;
 use psdb_core::internal::transport::{Message, Service};
@@ -87,12 +86,12 @@ pub(crate) async fn judge(setting: &Setting, old: &ShardMap) {
             service: Service::Shard,
             group: GroupId::of_shard(*shard),
             timeout: RECOVERY,
-            body: frame::encode(&ShardRequest::Reconfigure { epoch: old.epoch, members }),
+            body: ShardRequest::Reconfigure { epoch: old.epoch, members }.to_frame(),
         };
         for worker in placement.addresses() {
             let reply = setting.cluster.transport("client").call(&worker, order.clone()).await;
             let reply: Reply<ShardResponse> =
-                frame::decode(&reply.expect("answers")).expect("whole");
+                Framed::from_frame(&reply.expect("answers")).expect("whole");
             assert!(!matches!(reply, Reply::Done(_)), "{worker} follows an old order: {reply:?}");
         }
     }

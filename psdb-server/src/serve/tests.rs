@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use psdb::cluster::{Cluster, NodeRole};
 use psdb::env::Env;
-use psdb::internal::codec::frame;
-use psdb::internal::protocol::{FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted};
+use psdb::internal::protocol::{
+    FeedRequest, Framed as _, Reply, ShardRequest, ShardResponse, Stamp, Wanted,
+};
 use psdb::internal::transport::{
     Acquaintance, BoxFuture, Dialer, Hello, Lanes, Message, NodeEntry, Service, Transport as _,
     TransportError,
@@ -218,18 +219,19 @@ async fn slow_messages_do_not_delay_others_and_too_many_are_refused() {
     echo.target.handled.store(0, Ordering::Relaxed);
     let rest = send_unanswered(&echo, &dialer, 16_384 - 5_000).await;
     let reply = dialer.call(&echo.address, short.clone()).await.expect("it is answered");
-    let reply = frame::decode::<Reply<ShardResponse>>(&reply).expect("a reply of the core");
+    let reply = Reply::<ShardResponse>::from_frame(&reply).expect("a reply of the core");
     let Reply::Failed(Error::Overloaded { waiting, .. }) = reply else { panic!("{reply:?}") };
     assert_eq!(waiting, 16_384);
 
     // Polls of feeds have their own limit, and so has another connection.
-    let poll = frame::encode(&ShardRequest::Feed(Box::new(FeedRequest {
+    let poll = ShardRequest::Feed(Box::new(FeedRequest {
         database: DatabaseId(1),
         feed: 0,
         stamp: Stamp::default(),
         wanted: Wanted::All,
         wait: Duration::from_secs(1),
-    })));
+    }))
+    .to_frame();
     let reply = dialer.call(&echo.address, message(Service::Shard, poll.clone())).await;
     assert_eq!(reply.expect("it is answered"), poll);
     let another = self::dialer(7, Lanes::One).call(&echo.address, short).await;

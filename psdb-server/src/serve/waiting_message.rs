@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use psdb::internal::env::task::caught;
 use psdb::internal::protocol::{
-    Envelope, Framed as _, LockRequest, MasterRequest, Reply, ShardRequest, ShardResponse,
+    Envelope, Framed, LockRequest, MasterRequest, Reply, ShardRequest, ShardResponse,
 };
 use psdb::internal::transport::BoxFuture;
 use psdb::proto::internal as proto;
@@ -126,9 +126,6 @@ mod tests {
     use futures_util::FutureExt as _;
     use psdb::internal::protocol::MasterResponse;
     use psdb::internal::types::{ClientId, LogIndex, RequestId};
-    use serde::de::DeserializeOwned;
-
-    use psdb::internal::codec::frame;
 
     use super::*;
 
@@ -143,7 +140,7 @@ mod tests {
     }
 
     fn claim(wait: Duration) -> Bytes {
-        frame::encode(&MasterRequest::Lock(LockRequest::Acquire {
+        MasterRequest::Lock(LockRequest::Acquire {
             request: RequestId {
                 client: ClientId(1),
                 sequence: 1,
@@ -154,12 +151,16 @@ mod tests {
             holder: "h".into(),
             ttl: Duration::from_secs(1),
             wait,
-        }))
+        })
+        .to_frame()
     }
 
-    fn decoded<T: DeserializeOwned>(answer: Answer) -> Reply<T> {
+    fn decoded<T>(answer: Answer) -> Reply<T>
+    where
+        Reply<T>: Framed,
+    {
         match answer {
-            Answer::Body(body) => frame::decode(&body).expect("a reply"),
+            Answer::Body(body) => Framed::from_frame(&body).expect("a reply"),
             other => panic!("{other:?}"),
         }
     }
@@ -174,7 +175,7 @@ mod tests {
         let reply = decoded::<MasterResponse>(answer);
         assert_eq!(reply, Reply::Failed(Error::ShuttingDown { node: "n:1".into() }));
 
-        for request in [claim(Duration::ZERO), frame::encode(&MasterRequest::ListMasters)] {
+        for request in [claim(Duration::ZERO), MasterRequest::ListMasters.to_frame()] {
             let short = waiting(proto::Service::Master, request);
             assert!(short.wait(never(), &stopping).now_or_never().is_none());
         }
@@ -184,14 +185,14 @@ mod tests {
     #[tokio::test]
     async fn a_query_is_not_told_to_ask_again() {
         let (stop, stopping) = watch::channel(true);
-        let next = frame::encode(&ShardRequest::NextPage { handle: 1, cursor: 2 });
+        let next = ShardRequest::NextPage { handle: 1, cursor: 2 }.to_frame();
         let working = Reply::Done(ShardResponse::Working { cursor: u64::MAX });
 
         for (request, error) in [
             (next.clone(), Error::CursorExpired { what: "n:1, which is shutting down".into() }),
             (Bytes::new(), Error::ShuttingDown { node: "n:1".into() }),
         ] {
-            let reply = frame::encode(&working);
+            let reply = working.to_frame();
             assert!(reply.len() <= MAX_ASK_AGAIN_BYTES);
             let answer = Box::pin(async move { Ok(reply) });
             let query = waiting(proto::Service::Shard, request);
@@ -200,7 +201,7 @@ mod tests {
         }
 
         let done = Reply::Done(ShardResponse::CursorClosed);
-        let reply = frame::encode(&done);
+        let reply = done.to_frame();
         let answer = Box::pin(async move { Ok(reply) });
         let query = waiting(proto::Service::Shard, next);
         assert_eq!(decoded::<ShardResponse>(query.wait(answer, &stopping).await), done);

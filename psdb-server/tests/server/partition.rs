@@ -6,8 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use psdb::internal::codec::frame;
-use psdb::internal::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
+use psdb::internal::protocol::{
+    Framed, MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
+};
 use psdb::internal::types::GroupId;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
@@ -84,10 +85,10 @@ async fn serves_read(
 ) -> bool {
     let service = proto::Service::Shard;
     let group = GroupId::of_shard(shard);
-    let Some(body) = ask(cluster, node, service, group, frame::encode(request)).await else {
+    let Some(body) = ask(cluster, node, service, group, request.to_frame()).await else {
         return false;
     };
-    let reply: Reply<ShardResponse> = frame::decode(&body).expect("it is a reply");
+    let reply: Reply<ShardResponse> = Framed::from_frame(&body).expect("it is a reply");
     matches!(reply, Reply::Done(_))
 }
 
@@ -132,7 +133,8 @@ async fn the_leader_of_a_shard_is_cut_off() {
         notes.insert_json(&format!(r#"{{"_id":"{id}"}}"#)).await.expect("it is inserted");
         let (shard, leader) = shard_leader(&client, &cluster, "notes").await;
         let database = client.get_database("notes").await.expect("it is there").id;
-        let request = ShardRequest::Get { database, ids: vec![id.as_str().into()] };
+        let request =
+            ShardRequest::Get { database, ids: vec![id.as_str().into()], may_end_early: false };
         assert!(serves_read(&cluster, &leader, &request, shard).await, "{leader} leads");
         space.cut(&leader, cut);
 
@@ -188,10 +190,10 @@ async fn the_leading_master_is_cut_off() {
         let documents = client.database(&name);
         documents.insert_json("{}").await.expect("documents are written, too");
 
-        let list = frame::encode(&MasterRequest::ListDatabases);
+        let list = MasterRequest::ListDatabases.to_frame();
         let answer = ask(&cluster, &leader, proto::Service::Master, GroupId::METADATA, list).await;
         if let Some(body) = answer {
-            let reply: Reply<MasterResponse> = frame::decode(&body).expect("it is a reply");
+            let reply: Reply<MasterResponse> = Framed::from_frame(&body).expect("it is a reply");
             assert!(!matches!(reply, Reply::Done(_)), "{leader} is cut off and answered");
         }
 

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use psdb::access::NewToken;
-use psdb::internal::codec::frame;
 use psdb::internal::protocol::{
     AccessChange, AccessRequest, CommitRequest, Condition, ConstraintRequest, DocumentChange, Edit,
     Envelope, FeedRequest, Framed as _, Heartbeat, IndexDefinition, Introduction, LockRequest,
@@ -515,8 +514,8 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::ClearDatabase { database, token: 1 }, ""),
         (ShardRequest::CloseDatabase { database }, ""),
         (write(Work::Commits { commits: Vec::new(), keeps_ids: false }), "write admin"),
-        (ShardRequest::Get { database, ids: Vec::new() }, readers),
-        (ShardRequest::GetFirst { database, ids: Vec::new() }, readers),
+        (ShardRequest::Get { database, ids: Vec::new(), may_end_early: false }, readers),
+        (ShardRequest::Get { database, ids: Vec::new(), may_end_early: true }, readers),
         (ShardRequest::Query { database, handle: 1, query: query() }, readers),
         // The page of the query above, which belongs to the same database.
         (ShardRequest::NextPage { handle: 1, cursor: 1 }, readers),
@@ -570,9 +569,22 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Snapshot { handle: 8, databases: vec![database; 2], saved: vec![] }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (write(change), "write admin"),
-        (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),
         (
-            ShardRequest::ReplicaLookups(Lookups { database, shards: vec![], lookups: vec![] }),
+            ShardRequest::Lookups(Lookups {
+                database,
+                shards: vec![],
+                lookups: vec![],
+                asks_any_replica: false,
+            }),
+            readers,
+        ),
+        (
+            ShardRequest::Lookups(Lookups {
+                database,
+                shards: vec![],
+                lookups: vec![],
+                asks_any_replica: true,
+            }),
             readers,
         ),
         (ShardRequest::Pipeline { database, handle: 7, part, explain: false }, readers),
@@ -590,7 +602,7 @@ async fn senders(channel: &Channel, served: &Served, message: &internal::Message
         let reply = answer.into_inner().reply.and_then(|reply| reply.result);
         let Some(internal::reply::Result::Body(body)) = reply else { panic!("{reply:?}") };
         let is_refused = matches!(
-            frame::decode::<Reply<()>>(&body),
+            Reply::<()>::from_frame(&body),
             Ok(Reply::Failed(error)) if error.code() == Code::PermissionDenied
         );
         if !is_refused {
@@ -627,7 +639,7 @@ async fn messages_are_answered_by_the_rights_of_their_user() {
     for (request, expected) in shard_messages(database) {
         let service = internal::Service::Shard;
         let envelope = Envelope::from(request.clone()).owned_by(Some(RequestOwner::default()));
-        for body in [frame::encode(&request), envelope.to_frame()] {
+        for body in [request.to_frame(), envelope.to_frame()] {
             let message = message(service, group, node("worker"), body);
             let allowed = senders(&channel, &served, &message).await;
             assert_eq!(allowed.trim(), expected, "{request:?}");
@@ -637,7 +649,7 @@ async fn messages_are_answered_by_the_rights_of_their_user() {
     for (request, expected) in master_messages() {
         let service = internal::Service::Master;
         let envelope = Envelope::from(request.clone()).owned_by(Some(RequestOwner::default()));
-        for body in [frame::encode(&request), envelope.to_frame()] {
+        for body in [request.to_frame(), envelope.to_frame()] {
             let message = message(service, GroupId::METADATA, node("master"), body);
             let allowed = senders(&channel, &served, &message).await;
             assert_eq!(allowed.trim(), expected, "{request:?}");

@@ -12,9 +12,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use clap::Parser;
 use psdb::client::ClientOptions;
-use psdb::internal::codec::frame;
 use psdb::internal::protocol::{
-    Envelope, Framed as _, MasterRequest, MasterResponse, Reply, ShardEnvelope, ShardRequest,
+    Envelope, Framed, MasterRequest, MasterResponse, Reply, ShardEnvelope, ShardRequest,
     ShardResponse,
 };
 use psdb::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
@@ -136,7 +135,7 @@ impl Transport for Scripted {
         let mut rules = self.rules.lock().expect("not poisoned");
         match rules.iter_mut().rev().find_map(|rule| rule(&message)) {
             Some(reply) => {
-                let is_failure = matches!(frame::decode(&reply), Ok(Reply::<()>::Failed(_)));
+                let is_failure = matches!(Framed::from_frame(&reply), Ok(Reply::<()>::Failed(_)));
                 self.has_failed.store(is_failure, Ordering::Relaxed);
                 Box::pin(std::future::ready(Ok(reply)))
             }
@@ -206,8 +205,11 @@ pub(super) fn unavailable(outcome: Outcome) -> Error {
     Error::Unavailable { what: "shard 3".into(), reason: "no leader".into(), outcome }
 }
 
-fn encode<T: serde::Serialize>(result: psdb::Result<T>) -> Bytes {
-    frame::encode(&result.map_or_else(Reply::Failed, Reply::Done))
+fn encode<T>(result: psdb::Result<T>) -> Bytes
+where
+    Reply<T>: Framed,
+{
+    result.map_or_else(Reply::Failed, Reply::Done).to_frame()
 }
 
 fn without_times(mut text: String) -> String {

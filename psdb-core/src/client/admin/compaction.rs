@@ -5,8 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::client::Client;
-use crate::codec::frame;
-use crate::protocol::{CompactedWorker, MasterRequest, MasterResponse, Reply, WorkerInfo};
+use crate::protocol::{
+    CompactedWorker, Framed as _, MasterRequest, MasterResponse, Reply, WorkerInfo,
+};
 use crate::transport::{BoxFuture, Service};
 use crate::types::{Error, GroupId, Outcome, Result};
 
@@ -57,7 +58,7 @@ impl Client {
     async fn compact_worker(&self, worker: &WorkerInfo) -> Result<CompactedWorker> {
         let env = self.router.env();
         let what = format!("compacting worker '{}'", worker.name);
-        let body = frame::encode(&MasterRequest::Compact { id: env.random_u64() });
+        let body = MasterRequest::Compact { id: env.random_u64() }.to_frame();
         let timeout = POLL_TIMEOUT.min(self.timeout / 2);
 
         let mut deadline = self.router.deadline(self.timeout);

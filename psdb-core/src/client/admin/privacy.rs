@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::client::Client;
-use crate::codec::frame;
-use crate::protocol::{MasterRequest, MasterResponse, NodeCheck, Reply, ShardInfo};
+use crate::protocol::{Framed as _, MasterRequest, MasterResponse, NodeCheck, Reply, ShardInfo};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::transport::Service;
 use crate::types::{Address, GroupId};
@@ -34,7 +33,7 @@ impl Client {
             workers.extend(shard.moving.as_ref().map(|(_, to)| to.clone()));
         }
 
-        let (router, body) = (&self.router, &frame::encode(&MasterRequest::IsEncrypted));
+        let (router, body) = (&self.router, &MasterRequest::IsEncrypted.to_frame());
         let ask = |at: Address| async move {
             let reply =
                 router.ask_node(&at, Service::Master, GroupId::METADATA, body, NodeCheck::TIMEOUT);

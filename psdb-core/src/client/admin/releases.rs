@@ -10,9 +10,8 @@ use std::time::Duration;
 use futures_util::future::{join, join_all, try_join};
 
 use crate::client::Client;
-use crate::codec::frame;
 use crate::env::Instant;
-use crate::protocol::{MasterRequest, MasterResponse, Reply, ShardInfo, calls};
+use crate::protocol::{Framed as _, MasterRequest, MasterResponse, Reply, ShardInfo, calls};
 use crate::raft::NEWEST_LEVEL;
 use crate::transport::Service;
 use crate::types::{Address, Error, GroupId, NodeId, Result};
@@ -91,7 +90,7 @@ impl Client {
         at: &Address,
         request: &MasterRequest,
     ) -> Option<Reply<MasterResponse>> {
-        let body = frame::encode(request);
+        let body = request.to_frame();
         let timeout = NODE_TIMEOUT.min(self.timeout);
         self.router.ask_node(at, Service::Master, GroupId::METADATA, &body, timeout).await
     }

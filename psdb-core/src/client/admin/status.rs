@@ -23,9 +23,8 @@ use futures_util::future::{join, join_all, join4, try_join4};
 use super::node_disk::NodeDisk;
 use super::problem::Problem;
 use crate::client::Client;
-use crate::codec::frame;
 use crate::env::Instant;
-use crate::protocol::calls;
+use crate::protocol::{Framed as _, calls};
 use crate::protocol::{
     MasterInfo, MasterRequest, MasterResponse, NodeCheck, NodeProblem, ProblemKind, ReplicaCheck,
     Reply, ShardInfo, ShardRequest, ShardResponse, WorkerInfo, WorkerStatus,
@@ -349,7 +348,7 @@ impl Client {
 
     /// Makes a node check itself.
     async fn check_node(&self, name: &str, at: &Address, request: &MasterRequest) -> NodeReport {
-        let (group, body) = (GroupId::METADATA, frame::encode(request));
+        let (group, body) = (GroupId::METADATA, request.to_frame());
         let reply = self.router.ask_node(at, Service::Master, group, &body, self.node_timeout());
         let (answers, check) = match reply.await {
             Some(Reply::Done(MasterResponse::Checked(check))) => (true, Some(*check)),
@@ -380,7 +379,7 @@ impl Client {
 
     /// Whether a master answers and knows who leads.
     async fn knows_leader(&self, master: &Address) -> bool {
-        let body = frame::encode(&MasterRequest::ListMasters);
+        let body = MasterRequest::ListMasters.to_frame();
         let service = Service::Master;
         let group = GroupId::METADATA;
         let reply = self.router.ask_node::<MasterResponse>(
@@ -395,7 +394,7 @@ impl Client {
 
     /// Asks all replicas of a shard for its leader.
     async fn ask_replicas(&self, info: &ShardInfo) -> ShardReport {
-        let body = frame::encode(&ShardRequest::ReadIndex);
+        let body = ShardRequest::ReadIndex.to_frame();
         let group = GroupId::of_shard(info.shard);
         // The new replica of a move may lead already.
         let incoming = info.moving.iter().map(|(_, to)| to);

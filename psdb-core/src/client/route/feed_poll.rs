@@ -13,12 +13,12 @@ use futures_util::future::{BoxFuture, Shared, WeakShared};
 
 use super::reader_memory::PageCharge;
 use super::router::RouterCore;
-use crate::codec::frame;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::env::task::{RuntimeId, runtime_id};
 use crate::protocol::{
-    FeedPage, FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted, shard_calls,
+    FeedPage, FeedRequest, Framed as _, Reply, ShardRequest, ShardResponse, Stamp, Wanted,
+    shard_calls,
 };
 use crate::transport::Service;
 use crate::transport::leader_caller::ATTEMPT;
@@ -105,7 +105,7 @@ impl RouterCore {
         timeout: Duration,
     ) -> Result<FeedPage> {
         if let Some(leader) = self.known_leader(shard).filter(|_| !request.wait.is_zero()) {
-            let body = frame::encode(&ShardRequest::Feed(Box::new(request.clone())));
+            let body = ShardRequest::Feed(Box::new(request.clone())).to_frame();
             let group = GroupId::of_shard(shard);
             let reply = self.ask_node(&leader, Service::Shard, group, &body, ATTEMPT).await;
             if let Some(Reply::Done(ShardResponse::Feed(page))) = reply {

@@ -29,9 +29,10 @@ use tokio::sync::oneshot;
 
 use super::long_poll::ReplicaAnswer;
 use super::router::RouterCore;
-use crate::codec::frame;
 use crate::env::{Instant, task};
-use crate::protocol::{LogReport, Lookup, Lookups, Reply, ShardRequest, ShardResponse, TermReport};
+use crate::protocol::{
+    Framed as _, LogReport, Lookup, Lookups, Reply, ShardRequest, ShardResponse, TermReport,
+};
 use crate::sorted::SortedMap;
 use crate::transport::Service;
 use crate::types::{Address, DatabaseId, GroupId, NodeId, PlantedBug, ShardId, is_planted};
@@ -129,12 +130,12 @@ pub(super) async fn run(
     // Half of the time is left for the parts that this round does not answer.
     let timeout = router.time_left(deadline) / 2;
     let shards: Vec<ShardId> = round.shards.keys().copied().collect();
-    let request =
-        if round.asks_majority { ShardRequest::ReplicaLookups } else { ShardRequest::Lookups };
+    let asks_any_replica = round.asks_majority;
     let (mut replies, has_several) = (FuturesUnordered::new(), round.workers.len() > 1);
     for (number, worker) in round.workers.iter_mut().enumerate() {
         let lookups = std::mem::take(&mut worker.lookups);
-        let body = frame::encode(&request(Lookups { database, shards: shards.clone(), lookups }));
+        let lookups = Lookups { database, shards: shards.clone(), lookups, asks_any_replica };
+        let body = ShardRequest::Lookups(lookups).to_frame();
         let to = worker.address.clone();
         let group = GroupId::of_shard(worker.shard);
         let is_own = has_several && router.own_node.get() == Some(&to);

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 
 use super::feed_poll::SharedPolls;
 use super::idempotency::NamedRequest;
@@ -33,12 +32,12 @@ use super::session::Session;
 use super::single::Combiners;
 use super::snapshot_rounds::SnapshotRounds;
 use super::write_id::WriteId;
-use crate::codec::{EncodedDocument, PageKey, frame};
+use crate::codec::{EncodedDocument, PageKey};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Envelope, Framed as _, MasterRequest, MasterResponse, Reply,
+    DatabaseInfo, DatabaseState, Envelope, Framed, MasterRequest, MasterResponse, Reply,
     RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
@@ -99,9 +98,7 @@ fn attempt_timeout(Envelope { request, options }: &ShardEnvelope) -> Duration {
     match request {
         _ if options.read_from.is_some() => PAGE_ATTEMPT_TIMEOUT,
         _ if options.owner.is_some() => Duration::MAX,
-        ShardRequest::Commit(_) | ShardRequest::Get { .. } | ShardRequest::GetFirst { .. } => {
-            Duration::MAX
-        }
+        ShardRequest::Commit(_) | ShardRequest::Get { .. } => Duration::MAX,
         ShardRequest::Level => ATTEMPT,
         _ => PAGE_ATTEMPT_TIMEOUT,
     }
@@ -112,10 +109,7 @@ fn attempt_timeout(Envelope { request, options }: &ShardEnvelope) -> Duration {
 fn may_stay_unencoded(request: &ShardRequest) -> bool {
     matches!(
         request,
-        ShardRequest::Commit(_)
-            | ShardRequest::Transaction(_)
-            | ShardRequest::Get { .. }
-            | ShardRequest::GetFirst { .. }
+        ShardRequest::Commit(_) | ShardRequest::Transaction(_) | ShardRequest::Get { .. }
     )
 }
 
@@ -572,17 +566,20 @@ impl RouterCore {
     }
 
     /// Asks the node at `to` once; `None` if it does not answer.
-    pub(crate) async fn ask_node<A: DeserializeOwned>(
+    pub(crate) async fn ask_node<A>(
         &self,
         to: &Address,
         service: Service,
         group: GroupId,
         body: &Bytes,
         timeout: Duration,
-    ) -> Option<Reply<A>> {
+    ) -> Option<Reply<A>>
+    where
+        Reply<A>: Framed,
+    {
         let message = Message { service, group, timeout, body: body.clone() };
         let reply = self.caller.transport().call(to, message).await.ok()?;
-        frame::decode(&reply).ok()
+        Framed::from_frame(&reply).ok()
     }
 
     /// Asks the replica of a shard at `at`, and retries until it has been silent for

@@ -78,10 +78,7 @@ pub(crate) async fn read(
     deadline: Instant,
 ) -> Result<Vec<Option<Found>>> {
     let count = ids.len();
-    let request = match count {
-        1 => ShardRequest::Get { database, ids },
-        _ => ShardRequest::GetFirst { database, ids },
-    };
+    let request = ShardRequest::Get { database, ids, may_end_early: count != 1 };
 
     let answer = router.ask_leader(shard, &request.into(), deadline).await;
     let documents = match answer.map(|it| shard_calls::GetFirst::response(shard, it.response)) {

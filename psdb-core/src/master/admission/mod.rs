@@ -43,11 +43,10 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::MasterOptions;
-use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Task};
 use crate::metadata::Metadata;
-use crate::protocol::{Introduction, MasterRequest, MasterResponse, Reply, Stage};
+use crate::protocol::{Framed as _, Introduction, MasterRequest, MasterResponse, Reply, Stage};
 use crate::raft::{self, Group, GroupStatus, LogHome};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::Directory;
@@ -190,7 +189,7 @@ impl Admission {
                 Reply::Failed(error)
             }
         };
-        frame::encode(&reply)
+        reply.to_frame()
     }
 
     /// Answers a message to this master's replica, which does not run yet.
@@ -376,7 +375,7 @@ impl Admission {
             applied: progress.applied,
             joins: self.joins,
         });
-        let body = frame::encode(&request);
+        let body = request.to_frame();
 
         let answers: Vec<(Address, Task<PeerAnswer>)> = others
             .iter()
@@ -402,7 +401,7 @@ async fn ask(transport: Arc<dyn Transport>, address: Address, body: Bytes) -> Pe
     let message =
         Message { service: Service::Master, group: GroupId::METADATA, timeout: ASK_TIMEOUT, body };
     let Ok(reply) = transport.call(&address, message).await else { return PeerAnswer::NoAnswer };
-    match frame::decode::<Reply<MasterResponse>>(&reply) {
+    match Reply::<MasterResponse>::from_frame(&reply) {
         Ok(Reply::Done(MasterResponse::Introduced(stage))) => PeerAnswer::Admitted(stage),
         Ok(Reply::Failed(error @ Error::WrongIdentity { .. })) => PeerAnswer::Refused(error),
         _ => PeerAnswer::NoAnswer,

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::codec::frame;
 use crate::env::Env;
 use crate::master::{Master, MasterOptions};
-use crate::protocol::{LockLease, LockRequest, LockResponse, MasterRequest, MasterResponse, Reply};
+use crate::protocol::{
+    Framed, LockLease, LockRequest, LockResponse, MasterRequest, MasterResponse, Reply,
+};
 use crate::raft::LogHome;
 use crate::storage::{Directory, WalOptions};
 use crate::transport::in_process::Network;
@@ -48,11 +49,11 @@ fn release(request: RequestId, token: u64) -> LockRequest {
 }
 
 async fn ask(master: &Master, request: &LockRequest) -> Result<LockResponse, Error> {
-    let body = frame::encode(&MasterRequest::Lock(request.clone()));
+    let body = MasterRequest::Lock(request.clone()).to_frame();
     let message =
         Message { service: Service::Master, group: GroupId::METADATA, timeout: TIMEOUT, body };
     let reply: Bytes = master.handle(message).await;
-    match frame::decode(&reply).unwrap() {
+    match Framed::from_frame(&reply).unwrap() {
         Reply::Done(MasterResponse::Lock(response)) => Ok(response),
         Reply::Failed(error) => Err(error),
         other => panic!("{other:?}"),

@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::codec::frame;
+use crate::codec::{frame, wire};
 use crate::env::{Env, Task};
 use crate::raft::config::GroupOptions;
 use crate::raft::election::{Elections, until_elected};
@@ -636,7 +636,7 @@ impl Parts {
 
     fn handle<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
         Box::pin(async move {
-            let reply = match frame::decode::<RaftMessage>(body) {
+            let reply = match wire::decode::<RaftMessage>(body) {
                 Ok(message) if message.to != self.options.node => RaftReply::Refused(format!(
                     "replica {} of {} is not here; this is {}",
                     message.to,
@@ -646,7 +646,7 @@ impl Parts {
                 Ok(message) => self.answer(message.request).await,
                 Err(error) => RaftReply::Refused(format!("the message does not decode: {error}")),
             };
-            frame::encode(&reply)
+            wire::encode(&reply)
         })
     }
 

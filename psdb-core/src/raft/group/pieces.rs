@@ -7,7 +7,7 @@
 //! **See also:** `network::append_size`, which sends them.
 
 use super::Parts;
-use crate::codec::frame;
+use crate::codec::wire;
 use crate::raft::engine::Engine;
 use crate::raft::network::message::{Piece, RaftReply};
 use crate::types::NodeId;
@@ -78,7 +78,7 @@ impl Collector {
             return RaftReply::Collected(collected.bytes.len() as u64);
         }
 
-        let request = match frame::decode::<Request>(&collected.bytes) {
+        let request = match wire::decode::<Request>(&collected.bytes) {
             Ok(request) => request,
             Err(error) => {
                 *slot = None;

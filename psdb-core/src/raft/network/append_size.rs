@@ -24,7 +24,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::Link;
 use super::message::{Piece, RaftReply, RaftRequest};
-use crate::codec::frame;
+use crate::codec::wire;
 use crate::raft::engine::{Engine, EntrySize, LogId, Vote};
 use crate::types::NodeId;
 
@@ -139,7 +139,7 @@ impl Sender {
         let name = (request.vote, request.prev_log_id, request.entries.last().map(|e| e.log_id));
         if self.outgoing.as_ref().is_none_or(|outgoing| outgoing.name != name) {
             let transfer = link.env().random_u64();
-            let body = frame::encode(&request);
+            let body = wire::encode(&request);
             self.outgoing = Some(Outgoing { name, transfer, body, sent: 0 });
         }
 

@@ -104,12 +104,12 @@ pub(crate) enum ChunkReply {
 
 /// Returns the reply of a node that has no replica of the requested group.
 pub fn refuse(reason: &str) -> Bytes {
-    crate::codec::frame::encode(&RaftReply::Refused(reason.to_owned()))
+    crate::codec::wire::encode(&RaftReply::Refused(reason.to_owned()))
 }
 
 /// Returns the voters of the group as the sender of a message knows them, if it names them.
 pub(crate) fn voters_named_in(body: &[u8]) -> Option<Vec<NodeId>> {
-    match crate::codec::frame::decode::<RaftMessage>(body).ok()?.request {
+    match crate::codec::wire::decode::<RaftMessage>(body).ok()?.request {
         RaftRequest::Status(StatusRequest { members, .. })
         | RaftRequest::Election(ElectionRequest::PreVote { members, .. }) => {
             Some(members.voter_ids().collect())

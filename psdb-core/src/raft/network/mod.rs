@@ -38,7 +38,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory};
 use tokio::sync::watch;
 
-use crate::codec::frame;
+use crate::codec::wire;
 use crate::env::Env;
 use crate::raft::engine::{Engine, Member, Membership, Snapshot, Vote};
 use crate::raft::log::retention::Retention;
@@ -146,7 +146,7 @@ impl Link {
         request: RaftRequest,
         timeout: Duration,
     ) -> io::Result<RaftReply> {
-        let body = frame::encode(&RaftMessage { to: self.to, request });
+        let body = wire::encode(&RaftMessage { to: self.to, request });
         self.links.room.asking(self.to, self.env().instant());
         let reply = match self.links.addresses.moved(self.links.place.group, self.to, &self.address)
         {
@@ -189,7 +189,7 @@ impl Link {
             let message = Message { service: Service::Raft, group, timeout, body };
             let reply = self.links.transport.call(to, message).await;
             let reply = reply.map_err(io::Error::other)?;
-            frame::decode(&reply).map_err(io::Error::other)
+            wire::decode(&reply).map_err(io::Error::other)
         })
     }
 

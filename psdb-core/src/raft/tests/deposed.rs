@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::failures::single;
-use crate::codec::frame;
+use crate::codec::wire;
 use crate::env::SimDisk;
 use crate::raft::engine::{SnapshotMeta, Vote};
 use crate::raft::network::message::{Chunk, ChunkReply, RaftMessage, RaftReply, RaftRequest};
@@ -17,6 +17,6 @@ async fn a_chunk_of_an_earlier_term_gets_the_later_vote() {
     let chunk = Chunk { vote, meta, transfer: 1, offset: 0, total: 100, bytes };
 
     let message = RaftMessage { to: group.node(), request: RaftRequest::Chunk(chunk) };
-    let reply = frame::decode(&group.handle(&frame::encode(&message)).await).expect("decodes");
+    let reply = wire::decode(&group.handle(&wire::encode(&message)).await).expect("decodes");
     assert!(matches!(reply, RaftReply::Chunk(ChunkReply::Installed(later)) if later > vote));
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use openraft::ChangeMembers;
 use tokio::sync::watch;
 
-use crate::codec::frame;
+use crate::codec::wire;
 use crate::env::{Env, SimDisk, Task};
 use crate::raft::engine::Member;
 use crate::raft::network::message::{RaftMessage, RaftReply, RaftRequest};
@@ -72,7 +72,7 @@ struct Replica {
 
 impl Handler for Replica {
     fn handle(&self, message: Message) -> BoxFuture<'_, Bytes> {
-        let RaftMessage { to, request } = frame::decode(&message.body).expect("decodes");
+        let RaftMessage { to, request } = wire::decode(&message.body).expect("decodes");
         let losses = self.losses.borrow();
         let is_lost = match request {
             RaftRequest::Append(append) => (append.entries.last().zip(losses.limits.get(&to.0)))
@@ -84,10 +84,10 @@ impl Handler for Replica {
         Box::pin(async move {
             let reply =
                 if is_lost { refuse("lost") } else { self.group.handle(&message.body).await };
-            match frame::decode(&reply) {
+            match wire::decode(&reply) {
                 Ok(RaftReply::PeerStatus(mut peer_status)) if is_older => {
                     peer_status.level -= 1;
-                    frame::encode(&RaftReply::PeerStatus(peer_status))
+                    wire::encode(&RaftReply::PeerStatus(peer_status))
                 }
                 _ => reply,
             }

@@ -66,7 +66,7 @@ impl Core {
     pub(in crate::worker) async fn look_up(
         self: &Arc<Self>,
         shard: ShardId,
-        Lookups { database, shards, lookups }: Lookups,
+        Lookups { database, shards, lookups, .. }: Lookups,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let running = self.cursors.begin(self.env.random_u64(), shard)?;
@@ -93,7 +93,7 @@ impl Core {
     pub(in crate::worker) async fn look_up_in_replicas(
         self: &Arc<Self>,
         shard: ShardId,
-        Lookups { database, shards, lookups }: Lookups,
+        Lookups { database, shards, lookups, .. }: Lookups,
     ) -> Answer<ShardResponse> {
         let running = self.cursors.begin(self.env.random_u64(), shard)?;
         let (mut logs, mut snapshots) = (Vec::new(), Snapshots::new(database));

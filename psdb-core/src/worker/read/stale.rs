@@ -19,10 +19,9 @@
 
 use std::time::Duration;
 
-use crate::codec::frame;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::{Reply, ShardRequest, ShardResponse};
+use crate::protocol::{Framed, Reply, ShardRequest, ShardResponse};
 use crate::raft::{Group, ProposeError};
 use crate::shard::Shard;
 use crate::sorted::SortedMap;
@@ -88,11 +87,11 @@ impl Core {
             return Err(unavailable(shard, "this replica knows no leader"));
         };
 
-        let body = frame::encode(&ShardRequest::ReadIndex);
+        let body = ShardRequest::ReadIndex.to_frame();
         let message = Message { service: Service::Shard, group: replica.id(), timeout, body };
         let reply = self.transport.call(&leader, message).await;
         let reply = reply.map_err(|error| unavailable(shard, &error.to_string()))?;
-        match frame::decode(&reply) {
+        match Framed::from_frame(&reply) {
             Ok(Reply::Done(ShardResponse::ReadIndex(reached))) => Ok(reached),
             Ok(Reply::Failed(error)) => Err(error.into()),
             _ => Err(unavailable(shard, "its leader could not say how far it is")),

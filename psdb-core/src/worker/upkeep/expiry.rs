@@ -427,9 +427,7 @@ type Documents = (DatabaseId, Option<Vec<DocumentId>>);
 
 fn read_by(envelope: &ShardEnvelope) -> Option<Documents> {
     match &envelope.request {
-        ShardRequest::Get { database, ids } | ShardRequest::GetFirst { database, ids } => {
-            Some((*database, Some(ids.clone())))
-        }
+        ShardRequest::Get { database, ids, .. } => Some((*database, Some(ids.clone()))),
         _ => Some((reads_of(envelope).first()?.database, None)),
     }
 }

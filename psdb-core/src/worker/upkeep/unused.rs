@@ -7,8 +7,7 @@
 
 use std::sync::Arc;
 
-use crate::codec::frame;
-use crate::protocol::{Reply, ShardRequest, ShardResponse};
+use crate::protocol::{Framed, Reply, ShardRequest, ShardResponse};
 use crate::raft::Group;
 use crate::shard::Shard;
 use crate::transport::Message;
@@ -59,7 +58,7 @@ impl Core {
     /// Answers a question that is put to every shard, as the replica of an unused shard would.
     fn answer_unused(&self, message: &Message) -> Option<ShardResponse> {
         let own = NodeId::from_name(&self.options.name);
-        match frame::decode(&message.body).ok()? {
+        match Framed::from_frame(&message.body).ok()? {
             ShardRequest::ReadIndex => Some(ShardResponse::ReadIndex(LogIndex(0))),
             ShardRequest::Level => Some(ShardResponse::Level(self.permitted.get())),
             ShardRequest::Reconfigure { members, .. } if members.keys().eq([&own]) => {

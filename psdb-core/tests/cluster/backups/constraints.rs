@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb_core::client::Expiry;
 use psdb_core::env::SimDisk;
-use psdb_core::internal::codec::frame;
 use psdb_core::internal::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Reply};
 use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Error};
@@ -122,7 +121,7 @@ impl Transport for LastStepFails {
             && !self.1.swap(true, Ordering::Relaxed)
         {
             let error = Error::InvalidDocument { reason: "interrupted".into() };
-            let reply = frame::encode(&Reply::<MasterResponse>::Failed(error));
+            let reply = Reply::<MasterResponse>::Failed(error).to_frame();
             return Box::pin(std::future::ready(Ok(reply)));
         }
         self.0.call(to, message)

@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::{Framed as _, MasterRequest, Ownable as _, ShardEnvelope};
+use psdb_core::internal::protocol::{Framed, MasterRequest, Ownable as _, ShardEnvelope};
 use psdb_core::internal::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster};
 use tokio::sync::Notify;
@@ -65,7 +64,7 @@ fn is_change(message: &Message) -> bool {
         Service::Shard => ShardEnvelope::from_frame(&message.body)
             .is_ok_and(|envelope| envelope.request.has_request_id()),
         Service::Master => !matches!(
-            frame::decode(&message.body),
+            Framed::from_frame(&message.body),
             Ok(MasterRequest::GetDatabase { .. }
                 | MasterRequest::GetLayouts { .. }
                 | MasterRequest::GetMap

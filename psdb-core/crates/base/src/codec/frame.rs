@@ -1,18 +1,20 @@
 //! A frame around bytes that only PSDB reads: log records, Raft payloads, messages.
 //!
 //! ```text
-//! | length u32 | crc32 u32 | version u8 | bincode payload |      little-endian
+//! | length u32 | crc32 u32 | version u8 | payload |      little-endian
 //! ```
 //!
 //! `length` is the size of the version and the payload; the checksum covers the same bytes. A frame
 //! has no type: the reader knows the type from the place where the frame is stored.
+//!
+//! The functions here write and read payloads in bincode, which is for stored bytes only.
 //!
 //! Invariants:
 //! 1. A frame fills its slice exactly. Additional bytes are damage.
 //! 2. A wrong length in the payload is an error. It makes a reader reserve at most
 //!    `DECODED_BYTES`, and this memory is never touched.
 //!
-//! **See also:** `frames`, for several frames in a stream.
+//! **See also:** `frames`, for several frames in a stream; `wire`, for the payload of a message.
 
 use std::cell::Cell;
 
@@ -27,8 +29,8 @@ pub const VERSION: u8 = 2;
 /// The version of frames that a group writes only when all its members can read them
 /// (`raft::level`). Older releases refuse such a frame with a clear error.
 pub const GROUP_VERSION: u8 = 3;
-/// The version of a request with options (`protocol::envelope`). It is never stored.
-pub const ENVELOPE_VERSION: u8 = 4;
+/// The version of a message (`wire`). It is never stored.
+pub const MESSAGE_VERSION: u8 = 5;
 /// The version of a frame around an encrypted one (`storage::encrypted_frame`).
 pub const ENCRYPTED_VERSION: u8 = 128;
 /// The highest version of plain stored frames that this build reads.
@@ -86,6 +88,14 @@ pub fn passes() -> [u64; 2] {
     [ENCODINGS.get(), DECODINGS.get()]
 }
 
+pub(super) fn count_encoding() {
+    ENCODINGS.set(ENCODINGS.get() + 1);
+}
+
+pub(super) fn count_decoding() {
+    DECODINGS.set(DECODINGS.get() + 1);
+}
+
 /// Encodes `value` into one frame.
 ///
 /// # Panics
@@ -97,9 +107,26 @@ pub fn encode<T: Serialize>(value: &T) -> Bytes {
 
 /// Encodes `value` into one frame of `version`.
 pub fn encode_as<T: Serialize>(version: u8, value: &T) -> Bytes {
-    let mut bytes = BUFFER.take();
+    encode_sized(version, value, 0)
+}
+
+/// As [`encode_as`], for a value that takes about `size_bytes` bytes.
+pub fn encode_sized<T: Serialize>(version: u8, value: &T, size_bytes: usize) -> Bytes {
+    build(version, size_bytes, &|bytes| append_bare(value, bytes))
+}
+
+/// Makes a frame whose payload takes about `size_bytes` bytes. A long frame gets its memory at
+/// once. Otherwise it would be copied each time when it grows.
+pub(super) fn build(
+    version: u8,
+    size_bytes: usize,
+    append_payload: &dyn Fn(&mut Vec<u8>),
+) -> Bytes {
+    let is_long = size_bytes > KEPT_BUFFER_BYTES;
+    let mut bytes =
+        if is_long { Vec::with_capacity(HEADER_BYTES + size_bytes) } else { BUFFER.take() };
     bytes.clear();
-    write(version, value, &mut bytes);
+    write_with(version, &mut bytes, append_payload);
 
     if bytes.capacity() > KEPT_BUFFER_BYTES {
         return Bytes::from(bytes);
@@ -107,22 +134,6 @@ pub fn encode_as<T: Serialize>(version: u8, value: &T) -> Bytes {
     let frame = Bytes::copy_from_slice(&bytes);
     BUFFER.set(bytes);
     frame
-}
-
-/// As [`encode_as`], for a value that takes about `size_bytes` bytes. A long frame gets its memory
-/// at once. Otherwise it would be copied each time when it grows.
-pub fn encode_sized<T: Serialize>(version: u8, value: &T, size_bytes: usize) -> Bytes {
-    if size_bytes <= KEPT_BUFFER_BYTES {
-        return encode_as(version, value);
-    }
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + size_bytes);
-    write(version, value, &mut bytes);
-    Bytes::from(bytes)
-}
-
-/// Writes one frame into an empty buffer.
-fn write<T: Serialize>(version: u8, value: &T, bytes: &mut Vec<u8>) {
-    write_with(version, bytes, |bytes| append_bare(value, bytes));
 }
 
 /// Writes one frame into an empty buffer. `append_payload` gets that buffer.
@@ -139,14 +150,14 @@ pub fn write_with(version: u8, bytes: &mut Vec<u8>, append_payload: impl FnOnce(
 
 /// Appends the payload of a frame alone, for bytes that have a checksum around them already.
 pub fn append_bare<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
-    ENCODINGS.set(ENCODINGS.get() + 1);
+    count_encoding();
     bincode::serde::encode_into_std_write(value, bytes, configuration())
         .expect("PSDB's own types serialize into memory");
 }
 
 /// Decodes what [`append_bare`] has written, and returns the bytes after it too.
 pub fn read_bare<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
-    DECODINGS.set(DECODINGS.get() + 1);
+    count_decoding();
     let limited = configuration().with_limit::<DECODED_BYTES>();
     let (value, read) = bincode::serde::decode_from_slice(bytes, limited).ok()?;
     Some((value, &bytes[read..]))
@@ -169,7 +180,7 @@ pub fn version_of(bytes: &[u8]) -> Option<u8> {
 /// Decodes `bytes`, which must be exactly one frame of `version`.
 pub fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, FrameError> {
     let payload = payload_of(version, bytes)?;
-    DECODINGS.set(DECODINGS.get() + 1);
+    count_decoding();
     let limited = configuration().with_limit::<DECODED_BYTES>();
     let (value, read) = bincode::serde::decode_from_slice(payload, limited)
         .map_err(|error| FrameError::Payload(error.to_string()))?;

@@ -2,6 +2,7 @@
 //!
 //! - `frame`: length, checksum and version around bytes that only PSDB reads.
 //! - `frames`: frames one after the other in a stream.
+//! - `wire`: the payload of a message, which can gain fields.
 //! - `document`: documents whose fields are found without decoding the rest.
 //! - `json`: a strict reader that writes this form directly, and a writer that reads it.
 //! - `key`: bytes that sort as the values do. `entry`: the entries of a document in an index.
@@ -20,6 +21,7 @@ pub mod frames;
 mod json;
 pub mod key;
 mod sealed;
+pub mod wire;
 
 pub use document::{ArrayRef, EncodedDocument, Metadata, ObjectRef, RESERVED_FIELDS, ValueRef};
 pub use document::{Place, ValueOrBytes, are_equal, touch_fields};

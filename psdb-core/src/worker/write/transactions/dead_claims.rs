@@ -136,7 +136,9 @@ impl Recovery {
         let mut commits = Vec::new();
         while !claims.is_empty() {
             let ids = claims.iter().map(|(owner, _)| owner.clone()).collect();
-            let answer = self.ask_shard(shard, ShardRequest::GetFirst { database, ids }).await?;
+            let answer = self
+                .ask_shard(shard, ShardRequest::Get { database, ids, may_end_early: true })
+                .await?;
             let ShardResponse::Documents(owners) = answer else { return None };
             let answered;
             (answered, claims) = claims.split_at_checked(owners.len().max(1))?;

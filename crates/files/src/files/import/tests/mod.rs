@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use psdb_core::client::ClientOptions;
-use psdb_core::internal::codec::frame;
-use psdb_core::internal::protocol::Reply;
+use psdb_core::internal::protocol::{Framed as _, Reply};
 use psdb_core::internal::transport::{BoxFuture, Message, Transport, TransportError};
 
 use super::{Import, ImportEvent, ImportOptions, ImportSummary, OnConflict};
@@ -198,7 +197,7 @@ impl Transport for Unsure {
         Box::pin(async move {
             let reply = reply.await?;
             let error = Error::Internal { reason: "a test".into(), outcome: Outcome::Unknown };
-            let failed = frame::encode(&Reply::<()>::Failed(error));
+            let failed = Reply::<()>::Failed(error).to_frame();
             Ok(if self.is_broken.load(Ordering::Relaxed) { failed } else { reply })
         })
     }
@@ -340,7 +339,7 @@ impl Transport for Unordered {
             if number == self.works {
                 let error =
                     Error::Internal { reason: "a test".into(), outcome: Outcome::NotApplied };
-                return Ok(frame::encode(&Reply::<()>::Failed(error)));
+                return Ok(Reply::<()>::Failed(error).to_frame());
             }
             let (now, most) = &self.under_way;
             most.fetch_max(now.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);

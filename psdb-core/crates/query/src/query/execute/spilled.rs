@@ -3,7 +3,7 @@
 //! Each result is a record of `query::spill`, with its sort key and its id as the key.
 
 use crate::codec::document::Builder;
-use crate::codec::{EncodedDocument, ObjectRef, frame};
+use crate::codec::{EncodedDocument, ObjectRef, wire};
 use crate::query::execute::executor::{Found, id_of};
 use crate::query::spill::{Records, Sorted, Sorter, key};
 use crate::types::{Error, Result, Value};
@@ -27,7 +27,7 @@ pub(super) fn push(
     document: ObjectRef<'_>,
 ) -> Result<()> {
     let mut encoded = Vec::new();
-    frame::append_bare(values, &mut encoded);
+    wire::append_bare(values, &mut encoded);
     // Beside a selected value, only the id of the document is needed.
     let kept = if values.1.is_some() { id_of(document).as_bytes() } else { document.body };
     sorter.push(place, &[&encoded, kept])
@@ -50,7 +50,7 @@ impl SpilledResults {
         }
         let Some(record) = self.page.take() else { return Ok(None) };
         let ((key, selected), kept): ((Option<Value>, Option<Value>), _) =
-            frame::read_bare(record.value).ok_or_else(|| Error::unexpected_response("a sort"))?;
+            wire::read_bare(record.value).ok_or_else(|| Error::unexpected_response("a sort"))?;
 
         let mut builder = Builder::default();
         let document = if selected.is_some() {

@@ -9,7 +9,7 @@
 
 use super::named_fields::{LISTS, NUMBERS, OBJECTS, TEXTS, kind_of};
 use crate::codec::document::Builder;
-use crate::codec::{ObjectRef, ValueRef, frame};
+use crate::codec::{ObjectRef, ValueRef, wire};
 use crate::query::PyError;
 use crate::query::eval::code::FieldName;
 use crate::query::program::Computed;
@@ -86,7 +86,7 @@ impl<'r> Row<'r> {
         let mut encoded = Vec::new();
         let (tag, body) = match self {
             Row { exact: Some(value), .. } => {
-                frame::append_bare(value, &mut encoded);
+                wire::append_bare(value, &mut encoded);
                 (EXACT, encoded.as_slice())
             }
             Row { value: ValueRef::Object(object), .. } => (OBJECT, object.body),
@@ -214,7 +214,7 @@ pub fn value_of(bytes: &[u8]) -> Result<Value> {
     match bytes.split_first() {
         Some((&OBJECT, body)) => Some(ValueRef::Object(ObjectRef { body }).to_value()),
         Some((&WRAPPED, body)) => unwrapped(ObjectRef { body }).map(ValueRef::to_value),
-        Some((&EXACT, value)) => frame::read_bare(value).map(|(value, _)| value),
+        Some((&EXACT, value)) => wire::read_bare(value).map(|(value, _)| value),
         _ => None,
     }
     .ok_or_else(damaged)

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 
 use super::{Best, Extreme, HEAD, Head, Partial, State};
-use crate::codec::{ValueRef, frame};
+use crate::codec::{ValueRef, wire};
 use crate::query::pipeline::job::{Flow, Place, Stop};
 use crate::query::pipeline::numbers::{Number, number, ordered};
 use crate::query::pipeline::row::Row;
@@ -174,7 +174,7 @@ impl Grouper {
                 sorter.push(&self.key, &[value])
             };
             value.clear();
-            frame::append_bare(&head, &mut value);
+            wire::append_bare(&head, &mut value);
             push(HEAD, &[], &value)?;
 
             for (partial, number) in head.partials.into_iter().zip(1..) {
@@ -346,6 +346,6 @@ fn add_field(partial: &mut Partial, kind: Kind, field: ValueRef<'_>) -> Option<u
 
 fn encoded(value: Computed<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    frame::append_bare(&value.into_value(), &mut bytes);
+    wire::append_bare(&value.into_value(), &mut bytes);
     bytes
 }

@@ -4,7 +4,7 @@
 
 use super::{HEAD, Head, Partial, State};
 use crate::codec::document::Builder;
-use crate::codec::frame;
+use crate::codec::wire;
 use crate::query::pipeline::numbers::{interpolated, overflow, rank, unordered};
 use crate::query::pipeline::row::{ROW_BYTES, Row, damaged};
 use crate::query::pipeline::segment::{Grouping, Kind, Label};
@@ -176,7 +176,7 @@ fn finish(kind: Kind, Partial { count, state }: Partial, items: Items) -> Value 
 }
 
 fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    frame::read_bare(bytes).map(|(value, _)| value).ok_or_else(damaged)
+    wire::read_bare(bytes).map(|(value, _)| value).ok_or_else(damaged)
 }
 
 /// Names a group in a message, if it has keys.

@@ -9,7 +9,7 @@
 
 use super::Windowing;
 use crate::codec::document::Builder;
-use crate::codec::{ObjectRef, frame};
+use crate::codec::{ObjectRef, wire};
 use crate::query::Meter;
 use crate::query::eval::code::FieldName;
 use crate::query::pipeline::job::{Flow, Place, Stop};
@@ -148,7 +148,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Value> {
     match (*tag, rest.first_chunk()) {
         (INT, Some(number)) => Ok(Value::Int(i64::from_le_bytes(*number).into())),
         (FLOAT, Some(number)) => Ok(Value::Float(f64::from_le_bytes(*number))),
-        _ => frame::read_bare(rest).map(|(value, _)| value).ok_or_else(damaged),
+        _ => wire::read_bare(rest).map(|(value, _)| value).ok_or_else(damaged),
     }
 }
 
@@ -161,7 +161,7 @@ fn encode(value: &Value, out: &mut Vec<u8>) {
         Value::Float(number) => (FLOAT, number.to_le_bytes()),
         _ => {
             out.push(OTHER);
-            return frame::append_bare(value, out);
+            return wire::append_bare(value, out);
         }
     };
     out.push(tag);
