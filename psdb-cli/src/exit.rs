@@ -35,6 +35,9 @@ impl Exit {
         let is_refused_by_state = matches!(
             error,
             Error::NotReady { .. }
+                | Error::Moved { .. }
+                | Error::Resharded
+                | Error::Unclaimed
                 | Error::Duplicates { .. }
                 | Error::RuleViolated { .. }
                 | Error::Violators { .. }

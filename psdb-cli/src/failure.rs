@@ -359,7 +359,7 @@ fn advice(error: &Error) -> Option<String> {
         Error::TransactionConflict { .. } => {
             "repeat its commands from 'begin' on; the next transaction waits for its turn"
         }
-        Error::TransactionLimit { .. } if error.is_unavailable() => {
+        Error::TransactionTimeout { .. } => {
             "repeat its commands from 'begin' on, with shorter pauses"
         }
         Error::TransactionLimit { .. } => {

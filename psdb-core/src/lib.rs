@@ -58,6 +58,7 @@
 mod backup;
 pub mod client;
 pub mod cluster;
+mod format;
 #[doc(hidden)]
 pub mod internal;
 mod master;

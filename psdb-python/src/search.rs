@@ -77,6 +77,7 @@ pub(crate) fn search_function<'py>(
         Ok(value) => Reply::Value(value).into_python(py),
         Err(EvalError::Raised(error)) => Err(invalid_value(py, error.message)),
         Err(EvalError::Limit(reason)) => Err(refused(reason)).or_raise(py),
+        Err(EvalError::Cancelled) => Err(psdb::Error::Cancelled).or_raise(py),
     }
 }
 

@@ -221,9 +221,13 @@ pub fn reason(error: &Error) -> &'static str {
         Error::InvalidDocument { .. } => "INVALID_DOCUMENT",
         Error::ReservedField { .. } => "RESERVED_FIELD",
         Error::InvalidName { .. } => "INVALID_NAME",
-        Error::InvalidRequest { .. } => "INVALID_REQUEST",
+        Error::InvalidRequest { .. } | Error::KeyReused | Error::UnreadableRequest { .. } => {
+            "INVALID_REQUEST"
+        }
         Error::InvalidQuery { .. } => "INVALID_QUERY",
-        Error::QueryLimit { .. } => "QUERY_LIMIT",
+        Error::QueryLimit { .. } | Error::Cancelled | Error::NoRoomForResults { .. } => {
+            "QUERY_LIMIT"
+        }
         Error::FullScanDenied { .. } => "FULL_SCAN_DENIED",
         Error::LambdaRaised { .. } => "LAMBDA_RAISED",
         Error::PartlyDone { .. } => "PARTLY_DONE",
@@ -240,9 +244,9 @@ pub fn reason(error: &Error) -> &'static str {
         Error::LockHeld { .. } => "LOCK_HELD",
         Error::LockNotHeld { .. } => "LOCK_NOT_HELD",
         Error::LockLimit { .. } => "LOCK_LIMIT",
-        Error::NotReady { .. } if error.new_address().is_some() => "MOVED",
-        Error::NotReady { .. } => "NOT_READY",
-        Error::Unavailable { .. } => "UNAVAILABLE",
+        Error::Moved { .. } => "MOVED",
+        Error::NotReady { .. } | Error::Resharded | Error::Unclaimed => "NOT_READY",
+        Error::Unavailable { .. } | Error::Fenced { .. } => "UNAVAILABLE",
         Error::DeadlineExceeded { .. } => "DEADLINE_EXCEEDED",
         Error::Overloaded { .. } => "OVERLOADED",
         Error::DiskFull { .. } => "DISK_FULL",
@@ -263,7 +267,7 @@ pub fn reason(error: &Error) -> &'static str {
         Error::UserNotFound { .. } => "USER_NOT_FOUND",
         Error::UserExists { .. } => "USER_EXISTS",
         Error::TransactionConflict { .. } => "TRANSACTION_CONFLICT",
-        Error::TransactionLimit { .. } => "TRANSACTION_LIMIT",
+        Error::TransactionLimit { .. } | Error::TransactionTimeout { .. } => "TRANSACTION_LIMIT",
         Error::TransactionEnded { .. } => "TRANSACTION_ENDED",
         Error::TransactionApplied => "TRANSACTION_APPLIED",
         Error::UniqueViolation { .. } => "UNIQUE_VIOLATION",
@@ -355,6 +359,7 @@ fn violation_in<'f>(error: &Error, field: Option<&'f str>) -> Option<(&'f str, S
     let field = field.filter(|_| error.code() == Code::InvalidArgument)?;
     match error {
         Error::InvalidRequest { reason } => Some((field, reason.clone())),
+        Error::KeyReused => Some((field, psdb_core::internal::types::KEY_REUSED.to_owned())),
         _ => Some((field, error.to_string())),
     }
 }

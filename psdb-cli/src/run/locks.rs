@@ -29,7 +29,7 @@ impl Runner {
                 let stopped = Box::pin(async {
                     stop.asked().await;
                     is_stopped = true;
-                    psdb::Error::cancelled()
+                    psdb::Error::Cancelled
                 });
                 let guard = lock.wait(wait.unwrap_or_default()).acquire_unless(stopped).await;
                 if is_stopped {

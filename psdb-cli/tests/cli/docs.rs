@@ -256,7 +256,7 @@ fn errors() -> Vec<Error> {
         Error::LockNotHeld { name: text(), token: None, reason: text() },
         Error::LockLimit { what: text(), limit: 1 },
         Error::NotReady { what: text(), reason: text() },
-        Error::moved("psdb://db1:1"),
+        Error::Moved { address: text(), is_read: false },
         Error::Unavailable { what: text(), reason: text(), outcome },
         Error::DeadlineExceeded { what: text(), after: Duration::ZERO, outcome },
         Error::Overloaded { what: text(), waiting: 1, limit: 1 },

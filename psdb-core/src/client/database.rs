@@ -108,7 +108,7 @@ impl Database {
     pub(super) fn check_route(&self, route: &Route) -> Result<()> {
         match self.id {
             Some(database) if !route.has_had_id(database) => Err(Error::DatabaseGone { database }),
-            Some(database) if database != route.info.id => Err(Error::resharded()),
+            Some(database) if database != route.info.id => Err(Error::Resharded),
             _ => Ok(()),
         }
     }
@@ -676,7 +676,7 @@ impl Database {
     /// Runs a write with the route to this database. The errors of `work` have to cover all
     /// attempts; this does the same for the errors of the route.
     ///
-    /// `work` runs again with the next layout after [`Error::resharded`]. Under an idempotency key
+    /// `work` runs again with the next layout after [`Error::Resharded`]. Under an idempotency key
     /// it begins with the former layouts, whose shards may have the answer of another attempt.
     pub(super) async fn write_routed<T, F: Future<Output = Result<T>>>(
         &self,

@@ -57,7 +57,7 @@ impl Core {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] if another write has this request id; the command's own refusal.
+    /// [`Error::KeyReused`] if another write has this request id; the command's own refusal.
     pub(super) async fn propose_once(
         &self,
         write: ClientWrite,
@@ -99,7 +99,7 @@ impl Core {
                 *response
             }
             response if could_answer(&response, command) => response,
-            _ => return Err(Error::key_of_another_write()),
+            _ => return Err(Error::KeyReused),
         };
 
         let metadata = self.group.state();

@@ -42,7 +42,7 @@ impl Core {
             matches!(request, Ok(Envelope { request: MasterRequest::Heartbeat(_), .. }));
         let answer = match request {
             Ok(request) => self.answer(request, timeout).await,
-            Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
+            Err(error) => Err(error.refusal().into()),
         };
         let reply = match answer {
             Ok(response) => Reply::Done(response),
@@ -492,6 +492,7 @@ pub(super) fn incomplete(error: ProposeError) -> ProposeError {
         ProposeError::NotLeader(_) => ("the masters".into(), "another one leads now".into()),
         ProposeError::Failed(error) if error.outcome() == Outcome::Unknown => return error.into(),
         ProposeError::Failed(gone @ Error::DatabaseGone { .. }) => return gone.into(),
+        ProposeError::Failed(fenced @ Error::Fenced { .. }) => return fenced.unsettled().into(),
         ProposeError::Failed(Error::Unavailable { what, reason, .. }) => (what, reason),
         error => ("a shard".into(), error.to_string()),
     };

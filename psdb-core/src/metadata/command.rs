@@ -368,7 +368,7 @@ pub enum Response {
     /// Done, without a result.
     Done,
     /// Refused; nothing has changed.
-    Refused(Error),
+    Refused(#[serde(with = "crate::format::error")] Error),
     /// To [`Command::Lock`].
     Lock(LockAnswer),
     /// To [`Command::Keyed`].

@@ -176,6 +176,7 @@ pub struct Progress {
     /// The documents on which a lambda raised.
     pub skipped: SkippedDocuments,
     /// Why the change has ended early.
+    #[serde(with = "crate::format::error::optional")]
     pub failure: Option<Error>,
 }
 
@@ -216,7 +217,7 @@ pub enum Note {
         returned: Returned,
     },
     /// A change is refused. The only commit checks that the reason is true.
-    Refused(Error),
+    Refused(#[serde(with = "crate::format::error")] Error),
     /// No document matches the filter of a change.
     NoMatch,
     /// The shard on which all attempts of this call search; `None` if no shard has a match.
@@ -238,7 +239,7 @@ pub enum CommitResult {
     /// This document is not the one that the commit was planned for.
     Conflict(DocumentId),
     /// A mutation, or a condition of the caller, was refused.
-    Refused(Error),
+    Refused(#[serde(with = "crate::format::error")] Error),
     /// This document would gain a value of a unique index. That needs a transaction.
     Unclaimed(DocumentId),
 }
@@ -249,7 +250,7 @@ impl CommitResult {
         match self {
             CommitResult::Applied { version } => Ok(Written { version }),
             CommitResult::Refused(error) => Err(error),
-            CommitResult::Unclaimed(_) => Err(Error::unclaimed()),
+            CommitResult::Unclaimed(_) => Err(Error::Unclaimed),
             // Only leaders plan, and they plan again after a conflict.
             CommitResult::Conflict(_) => Err(Error::unexpected_response("a shard")),
         }

@@ -146,7 +146,7 @@ impl<'a> MigrationMark<'a> {
         let reason = match self.phase {
             MigrationPhase::Leaving => return Ok(()),
             MigrationPhase::Switching | MigrationPhase::Committed | MigrationPhase::Moved => {
-                return Err(Error::moved(self.address));
+                return Err(Error::Moved { address: self.address.into(), is_read: false });
             }
             MigrationPhase::Arriving => "it is a copy that waits for 'migrate switch'",
             MigrationPhase::Returning
@@ -165,11 +165,7 @@ impl<'a> MigrationMark<'a> {
         if !matches!(self.phase, MigrationPhase::Moved | MigrationPhase::Returning) {
             return Ok(());
         }
-        let mut refusal = Error::moved(self.address);
-        if let Error::NotReady { what, .. } = &mut refusal {
-            *what = "using this database".into();
-        }
-        Err(refusal)
+        Err(Error::Moved { address: self.address.into(), is_read: true })
     }
 
     /// Checks an address, which errors will show.

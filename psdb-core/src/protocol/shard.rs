@@ -402,7 +402,7 @@ pub struct Written {
 }
 
 /// The results of a write, and its position in the shard's log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct WriteReceipt {
     /// The term of its log entry.
     pub term: Term,

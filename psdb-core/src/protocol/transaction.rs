@@ -377,6 +377,7 @@ pub enum TransactionResponse {
         /// An entry that the shard has applied.
         index: LogIndex,
         /// The reason of a no.
+        #[serde(with = "crate::format::error::optional")]
         refusal: Option<Error>,
         /// The place in the feeds that a yes proposes.
         order: FeedOrder,

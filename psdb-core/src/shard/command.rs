@@ -184,9 +184,9 @@ pub enum Response {
         removed: u64,
     },
     /// The result of each operation, in order.
-    Written(Vec<Result<Written, Error>>),
+    Written(#[serde(with = "crate::format::error::results")] Vec<Result<Written, Error>>),
     /// Refused as a whole; nothing has changed.
-    Refused(Error),
+    Refused(#[serde(with = "crate::format::error")] Error),
     /// The results of commits, with their memo.
     Committed(Box<Committed>),
     /// A prepared transaction is in the way. Nothing has changed, and no answer is remembered.

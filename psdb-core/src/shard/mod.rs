@@ -90,7 +90,7 @@ use crate::protocol::{
 use crate::raft::{Position, StateError, StateMachine};
 use crate::sorted::SortedSet;
 use crate::storage::{BPlusTree, Snapshot, Store};
-use crate::types::{Case, DatabaseId, Error, PlantedBug, Result, Timestamp, is_planted};
+use crate::types::{DatabaseId, Error, Outcome, PlantedBug, Result, Timestamp, is_planted};
 
 use closed_databases::ClosedIds;
 use database::Database;
@@ -313,7 +313,7 @@ impl Shard {
         self.change(id, |database| {
             // Its feed has to begin first.
             if database.transit.is_arriving() {
-                return Ok(Response::Refused(Error::fenced()));
+                return Ok(Response::Refused(Error::Fenced { outcome: Outcome::NotApplied }));
             }
             Ok(Response::Changed { removed: database.clear(trees, token, at)? })
         })
@@ -469,7 +469,7 @@ impl StateMachine for Shard {
     fn is_final(response: &Response) -> bool {
         match response {
             Response::Committed(committed) => committed.outdated().is_none(),
-            Response::Refused(error) => error.case() != Some(Case::Fenced) && !error.is_resharded(),
+            Response::Refused(error) => !matches!(error, Error::Fenced { .. } | Error::Resharded),
             Response::PutOff(_) => false,
             _ => true,
         }

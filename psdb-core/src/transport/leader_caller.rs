@@ -29,9 +29,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::{Framed, Reply, ShardEnvelope, ShardResponse};
 use crate::sorted::SortedMap;
-use crate::types::{
-    Address, Case, Error, GroupId, Outcome, PlantedBug, Result, ShardId, is_planted,
-};
+use crate::types::{Address, Error, GroupId, Outcome, PlantedBug, Result, ShardId, is_planted};
 
 /// The first pause after no candidate has answered.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -98,11 +96,13 @@ struct Cause {
     /// What is unavailable, if the node has said so. It replaces the name of the call's target.
     what: Option<String>,
     reason: String,
+    /// Whether the node has answered [`Error::Fenced`].
+    is_fence: bool,
 }
 
 impl From<String> for Cause {
     fn from(reason: String) -> Cause {
-        Cause { what: None, reason }
+        Cause { what: None, reason, is_fence: false }
     }
 }
 
@@ -400,7 +400,9 @@ fn is_from_state_machine(error: &Error) -> bool {
             | Error::LockHeld { .. }
             | Error::LockNotHeld { .. }
             | Error::LockLimit { .. }
-    ) || matches!(error.case(), Some(Case::KeyOfAnotherWrite | Case::Resharded))
+            | Error::KeyReused
+            | Error::Resharded
+    )
 }
 
 impl Attempts {
@@ -450,8 +452,11 @@ impl Attempts {
             // The node has refused for now. Its reason is kept in case no later attempt succeeds.
             Ok(Reply::Failed(error)) if error.is_retryable() => {
                 self.uncertain |= error.outcome() == Outcome::Unknown;
-                let cause = match error.clone() {
-                    Error::Unavailable { what, reason, .. } => Cause { what: Some(what), reason },
+                let is_fence = matches!(error, Error::Fenced { .. });
+                let cause = match error.clone().without_fence() {
+                    Error::Unavailable { what, reason, .. } => {
+                        Cause { what: Some(what), reason, is_fence }
+                    }
                     error => error.to_string().into(),
                 };
                 self.note_failure(cause, timeout, waited());
@@ -460,7 +465,7 @@ impl Attempts {
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
                 if self.overload.is_some() { Step::Busy } else { Step::Next }
             }
-            Ok(Reply::Failed(error)) if error.case() == Some(Case::Unreadable) => {
+            Ok(Reply::Failed(Error::UnreadableRequest { .. })) => {
                 Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
             }
             Ok(Reply::Failed(error)) => Step::Failed(error),
@@ -507,12 +512,13 @@ impl Attempts {
         }
         let outcome = if self.uncertain { Outcome::Unknown } else { Outcome::NotApplied };
         let unknown = || "no node with a replica is known".to_owned().into();
-        let Cause { what: named, reason } = self.cause.clone().unwrap_or_else(unknown);
+        let Cause { what: named, reason, is_fence } = self.cause.clone().unwrap_or_else(unknown);
         let reason = match self.allowed.filter(|time| *time < SHORT_CALL) {
             Some(time) => {
                 let millis = time.as_nanos().div_ceil(1_000_000);
                 format!("{reason}; the timeout left only {millis} ms for all attempts")
             }
+            None if is_fence => return Error::Fenced { outcome },
             None => reason,
         };
         Error::Unavailable { what: named.unwrap_or_else(|| what.to_owned()), reason, outcome }

@@ -23,7 +23,7 @@ use crate::protocol::{
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::{Found, Message};
-use crate::types::{Case, DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
+use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
 
 /// After how many bytes the answer to a [`ShardRequest::Get`] ends, if it may end early.
 pub(super) const FIRST_BYTES: usize = 1 << 20;
@@ -60,7 +60,7 @@ impl Core {
         self.local_writes.note_message();
         let request = || {
             let decoded = ShardEnvelope::from_frame(&message.body);
-            decoded.map_err(|error| Error::InvalidRequest { reason: error.to_string() })
+            decoded.map_err(|error| error.refusal())
         };
         self.reply((shard, &replica), &request, message.timeout).await.to_frame()
     }
@@ -89,7 +89,7 @@ impl Core {
             let lock = match answer {
                 Ok(response) => break Reply::Done(response),
                 Err(ProposeError::NotLeader(leader)) => break Reply::NotLeader(leader),
-                Err(ProposeError::Failed(error)) if error.case() == Some(Case::Fenced) => {
+                Err(ProposeError::Failed(error @ Error::Fenced { .. })) => {
                     let (until, _) = waiting
                         .get_or_insert_with(|| (self.intents.end_of_wait(timeout), Vec::new()));
                     Box::pin(self.await_fence(replica, *until)).await;

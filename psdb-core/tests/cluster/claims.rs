@@ -228,7 +228,7 @@ async fn a_used_key_refuses_a_call_on_all_shards_and_keeps_its_answer() {
             refusals.push(keyed(name).delete_many(NEW).await.err());
         }
         for refusal in refusals {
-            assert!(matches!(refusal, Some(Error::InvalidRequest { .. })), "{refusal:?}");
+            assert!(matches!(refusal, Some(Error::KeyReused)), "{refusal:?}");
         }
         assert_eq!(waiting(&jobs).await, 40 - round);
 

@@ -151,7 +151,7 @@ async fn the_same_key_with_other_content_is_refused() {
         for (second, id) in [(call, &other_id), (other_call, &id)] {
             for retry in [false, true] {
                 let refused = write(second, &named(retry), id).await;
-                let Err(error @ Error::InvalidRequest { .. }) = refused else {
+                let Err(error @ Error::KeyReused) = refused else {
                     panic!("{call}, then {second} of {id}, retry: {retry}: {refused:?}")
                 };
                 assert_eq!(error.outcome(), Outcome::NotApplied);
@@ -185,7 +185,7 @@ async fn other_content_is_refused_on_any_number_of_shards() {
         let expected = versions(&notes).await;
         for n in 1..8 {
             let refused = send(n).await;
-            assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{call}: {refused:?}");
+            assert!(matches!(refused, Err(Error::KeyReused)), "{call}: {refused:?}");
         }
         assert_eq!(versions(&notes).await, expected, "{call}");
     }
@@ -266,7 +266,7 @@ async fn no_batch_of_a_refused_insertion_is_stored() {
     let results =
         notes.insert_many(vec![json!({"n": 1}); 2_500]).await.expect_err("is refused").results;
     assert_eq!(results.len(), 2_500);
-    assert!(results.iter().all(|result| matches!(result, Err(Error::InvalidRequest { .. }))));
+    assert!(results.iter().all(|result| matches!(result, Err(Error::KeyReused))));
     assert_eq!(notes.count_all().await.expect("counts").count, 1);
 }
 
@@ -311,7 +311,7 @@ async fn the_key_of_a_feed_is_tied_only_to_the_retention_that_was_given() -> Res
     assert_eq!(smaller, Retention { age, bytes: 5 << 20 });
     assert_eq!(keyed(true).adjust_feed(Some(age), None).await, Ok(first));
     let other = keyed(false).adjust_feed(None, None).await;
-    assert!(matches!(other, Err(Error::InvalidRequest { .. })), "{other:?}");
+    assert!(matches!(other, Err(Error::KeyReused)), "{other:?}");
     assert_eq!(notes.feed_info().await?.map(|feed| feed.retention), Some(smaller));
     Ok(())
 }

@@ -101,12 +101,14 @@ impl Trial {
         let expected = expected(first, between, second);
         let is_right = match (expected, &result) {
             (Expected::NewWrite, Ok(_))
-            | (Expected::Refused, Err(Error::InvalidRequest { .. }))
+            | (Expected::Refused, Err(Error::KeyReused | Error::InvalidRequest { .. }))
             | (Expected::Applied, Err(Error::TransactionApplied)) => true,
             (Expected::Retry, Ok(result)) => *result == self.result,
             // As a retry, it may have been applied to the database that was deleted.
             (Expected::Refused, Err(Error::Unsettled { cause })) => {
-                first == second && is_marked && matches!(**cause, Error::InvalidRequest { .. })
+                first == second
+                    && is_marked
+                    && matches!(**cause, Error::KeyReused | Error::InvalidRequest { .. })
             }
             _ => false,
         };

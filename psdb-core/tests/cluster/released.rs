@@ -371,7 +371,7 @@ async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
 
     for key in ["create", "feed", "later"] {
         let refused = keyed(key).delete_database("users").await;
-        assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{key}: {refused:?}");
+        assert!(matches!(refused, Err(Error::KeyReused)), "{key}: {refused:?}");
     }
     assert_eq!(cluster.client().database("users").count_all().await?.count, 2);
     assert_eq!(cluster.client().database("later").count_all().await?.count, 1);

@@ -208,12 +208,12 @@ async fn a_closure_that_fails_panics_or_never_ends_changes_nothing() {
         shift(&plain.within(&tx)).await?;
         std::future::pending().await
     });
-    assert!(matches!(endless.await, Err(Error::TransactionLimit { .. })));
+    assert!(matches!(endless.await, Err(Error::TransactionTimeout { .. })));
 
     let late = client.begin();
     shift(&plain.within(&late)).await.unwrap();
     cluster.env().sleep(Limits::TRANSACTION_TIME).await;
-    assert!(matches!(late.commit().await, Err(Error::TransactionLimit { .. })));
+    assert!(matches!(late.commit().await, Err(Error::TransactionTimeout { .. })));
     assert_eq!(balances(&plain).await, [100; 9]);
 }
 

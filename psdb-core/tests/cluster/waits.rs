@@ -127,7 +127,7 @@ async fn a_transaction_that_cannot_win_delays_no_other_documents() -> Result<()>
     // These end many of its attempts early.
     let with_rivals = slowest_insertion(&cluster, "ada", slow);
     let ((ended, _), slowest) = slowest_insertion(&cluster, "bob", with_rivals).await;
-    assert!(matches!(ended, Err(Error::TransactionLimit { .. })), "{ended:?}");
+    assert!(matches!(ended, Err(Error::TransactionTimeout { .. })), "{ended:?}");
     assert!(slowest < SHORT, "{slowest:?}");
     Ok(())
 }

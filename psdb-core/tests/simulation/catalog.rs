@@ -79,7 +79,7 @@ async fn reuse_keys(setting: &Setting, client: &Client, name: &str) {
 
     for key in [name].into_iter().chain(is_set.then_some(second.as_str())) {
         match keyed(client, key).delete_database(name).await {
-            Err(Error::InvalidRequest { .. }) => {}
+            Err(Error::KeyReused) => {}
             Err(error) if error.is_retryable() => {}
             other => panic!("a deletion with the used key {key}: {other:?}"),
         }

@@ -140,8 +140,11 @@ pub(crate) async fn eventually(setting: &Setting, what: &str, condition: impl As
 /// Fails on an error that no fault can cause. Otherwise a part whose requests are all refused would
 /// pass, and prove nothing.
 pub(crate) fn assert_no_mistake(error: &Error) {
-    let is_mistake =
-        error.code() == Code::InvalidArgument || matches!(error, Error::NotReady { .. });
+    let is_mistake = error.code() == Code::InvalidArgument
+        || matches!(
+            error,
+            Error::NotReady { .. } | Error::Moved { .. } | Error::Resharded | Error::Unclaimed
+        );
     assert!(!is_mistake, "a valid request is refused: {error:?}");
 }
 

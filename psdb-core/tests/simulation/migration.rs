@@ -93,7 +93,12 @@ impl Workload<'_> {
         sides.rotate_left(self.stage.below(2) as usize);
         for side in sides {
             match self.write(&side).await {
-                Err(Error::NotReady { .. } | Error::DatabaseNotFound { .. }) => {}
+                Err(
+                    Error::NotReady { .. }
+                    | Error::Moved { .. }
+                    | Error::Resharded
+                    | Error::DatabaseNotFound { .. },
+                ) => {}
                 Err(Error::Unsettled { cause }) if !cause.is_retryable() => {}
                 Err(Error::UniqueViolation { .. } | Error::DocumentNotFound { .. }) => {
                     return Ok(());

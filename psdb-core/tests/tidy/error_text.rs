@@ -15,8 +15,9 @@ use syn::{BinOp, Expr, ExprField, Ident, Lit, Member, Pat, Path, Token, Type};
 
 use crate::source::{Breach, Source};
 
-/// The code that reads the errors of earlier releases, which have only their texts.
-const EXEMPT: &[&str] = &["psdb-core/crates/base/src/types/error/released_texts.rs"];
+/// The code that reads stored errors, and the code that adds words to a text.
+const EXEMPT: &[&str] =
+    &["psdb-core/src/format/", "psdb-core/crates/base/src/types/error/wording.rs"];
 
 /// The fields of `Error` that hold a text.
 const TEXT_FIELDS: &[&str] = &["reason", "limit", "what", "message", "action", "path"];

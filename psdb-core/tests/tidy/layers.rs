@@ -16,6 +16,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("storage", 2),
     ("query", 2),
     ("sharding", 2),
+    ("format", 2),
     ("protocol", 3),
     ("backup", 4),
     ("transport", 4),

@@ -129,5 +129,6 @@ async fn matching(filter: Program, document: Document) -> Result<Found> {
             Ok(Found::Undecided(Error::LambdaRaised { id, raised: raised.to_string() }.to_string()))
         }
         Err(EvalError::Limit(limit)) => Err(Error::QueryLimit { limit }),
+        Err(EvalError::Cancelled) => Err(Error::Cancelled),
     }
 }

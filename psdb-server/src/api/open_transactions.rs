@@ -376,12 +376,14 @@ impl Open {
     }
 
     fn end_by_time(&self) -> End {
-        let seconds = Limits::TRANSACTION_TIME.as_secs();
-        let limit = match self.work {
-            AnyTransaction::Writing(_) => format!("it took more than {seconds} seconds"),
-            AnyTransaction::Reading(_) => format!("it had no call for {seconds} seconds"),
+        let limit = Limits::TRANSACTION_TIME;
+        let error = match self.work {
+            AnyTransaction::Writing(_) => Error::TransactionTimeout { limit, conflicts: 0 },
+            AnyTransaction::Reading(_) => Error::TransactionLimit {
+                limit: format!("it had no call for {} seconds", limit.as_secs()),
+            },
         };
-        self.own_end().unwrap_or(End::Failed(Error::TransactionLimit { limit }))
+        self.own_end().unwrap_or(End::Failed(error))
     }
 
     fn size_bytes(&self) -> usize {
@@ -453,7 +455,7 @@ mod tests {
         transactions.table.lock().sweep(late);
         assert_eq!(transactions.size(), (0, 0));
         let refused = transactions.commit(None, &id, |_| Ok(())).await;
-        assert!(matches!(refused, Err(Error::TransactionLimit { .. })), "{refused:?}");
+        assert!(matches!(refused, Err(Error::TransactionTimeout { .. })), "{refused:?}");
 
         transactions.table.lock().sweep(late + ENDED_TIME);
         assert_eq!(transactions.table.lock().ended_bytes, 0);

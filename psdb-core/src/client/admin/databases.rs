@@ -258,9 +258,12 @@ impl Client {
             let mut parts = match answer {
                 Ok(parts) => parts.into_iter(),
                 // A database has moved to another cluster, or was deleted with its permission.
-                Err(Error::NotReady { .. } | Error::PermissionDenied { .. }) => {
-                    Vec::new().into_iter()
-                }
+                Err(
+                    Error::NotReady { .. }
+                    | Error::Moved { .. }
+                    | Error::Resharded
+                    | Error::PermissionDenied { .. },
+                ) => Vec::new().into_iter(),
                 Err(error) => return Err(error),
             };
             for place in places {

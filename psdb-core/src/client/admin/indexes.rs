@@ -275,7 +275,7 @@ pub(super) fn check_fields(fields: &[String], is_unique: bool) -> Result<()> {
 
 /// The error when the state of a new index cannot be read. The index is built nevertheless.
 fn still_in_effect(error: Error) -> Error {
-    match error {
+    match error.without_fence() {
         Error::Unavailable { what, reason, .. } => Error::Unavailable {
             what,
             reason: format!("{reason}; the index is wanted and will be built"),

@@ -130,7 +130,12 @@ impl<T> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn feed_info(&self) -> Result<Option<FeedInfo>> {
         let states = match Source::open(&self.untyped(), None).await {
-            Err(Error::FeedOff { .. } | Error::NotReady { .. }) => return Ok(None),
+            Err(
+                Error::FeedOff { .. }
+                | Error::NotReady { .. }
+                | Error::Moved { .. }
+                | Error::Resharded,
+            ) => return Ok(None),
             opened => opened?.1,
         };
         Ok(states.values().max_by_key(|state| state.since).map(|shortest| FeedInfo {

@@ -229,7 +229,7 @@ impl Watch {
                 Err(refusal @ (Error::FeedGap { .. } | Error::FeedOff { .. })) => {
                     let present = database.router().fetch_route(database.name(), deadline).await;
                     let is_old = present.is_ok_and(|present| present.info.id != route.info.id);
-                    Err(if is_old { Error::resharded() } else { source.named(refusal) })
+                    Err(if is_old { Error::Resharded } else { source.named(refusal) })
                 }
                 // A former layout was deleted with its database, which the present shards say, too.
                 Err(Error::DatabaseGone { .. }) => {

@@ -175,8 +175,11 @@ impl Database {
                     ClusterSnapshot::shared(self.router(), &databases, deadline).await?;
                 match cluster_snapshot.ask_all(&info.shards, &request, handle, deadline).await {
                     // A replica is gone, and its state too.
-                    Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
-                        if !self.router().has_passed(deadline) => {}
+                    Err(
+                        Error::Unavailable { .. }
+                        | Error::Fenced { .. }
+                        | Error::CursorExpired { .. },
+                    ) if !self.router().has_passed(deadline) => {}
                     answers => return answers,
                 }
             }

@@ -83,8 +83,11 @@ impl RouterCore {
                     }
                     Ok(response) => return Ok(ReplicaAnswer { response, ..answer }),
                     // The replica is gone, and its partial result too: start again on another one.
-                    Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
-                        if !self.has_passed(deadline) => {}
+                    Err(
+                        Error::Unavailable { .. }
+                        | Error::Fenced { .. }
+                        | Error::CursorExpired { .. },
+                    ) if !self.has_passed(deadline) => {}
                     Err(Error::Corrupt { .. }) if damages < DAMAGED_REPLICAS => damages += 1,
                     Err(error) => return Err(error),
                 }
@@ -114,7 +117,7 @@ impl RouterCore {
                     Ok(ShardResponse::Working { .. }) => break,
                     // The replica answered recently. So it did not fail: the deadline was too
                     // short.
-                    Err(Error::Unavailable { .. })
+                    Err(Error::Unavailable { .. } | Error::Fenced { .. })
                         if self.has_passed(deadline)
                             && self.env().instant().elapsed_since(last_answer_at) < ATTEMPT =>
                     {

@@ -44,7 +44,7 @@ use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{
-    Address, Case, DatabaseId, Error, GroupId, Outcome, PlantedBug, RequestId, Result, ShardId,
+    Address, DatabaseId, Error, GroupId, Outcome, PlantedBug, RequestId, Result, ShardId,
     is_planted,
 };
 
@@ -765,7 +765,7 @@ impl RouterCore {
     /// Forgets a route after a fence has outlasted a call. The old shards stay fenced while one of
     /// the new ones is down, and the others can serve meanwhile.
     pub(crate) fn note_failure(&self, (name, id): (&str, DatabaseId), error: &Error) {
-        if error.case() == Some(Case::Fenced) {
+        if matches!(error, Error::Fenced { .. }) {
             self.cache.forget(name, Some(id));
         }
     }

@@ -137,14 +137,14 @@ impl ShardWrite<'_> {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] if another write has this idempotency key.
+    /// [`Error::KeyReused`] if another write has this idempotency key.
     pub(crate) async fn commit(&mut self, work: Work) -> Result<Committed> {
         let (database, content) = (self.place.1, self.call.content);
         let request = CommitRequest { request: self.id(), database, content, work };
         match self.send(ShardRequest::Commit(request)).await? {
             ShardResponse::Committed(answer) if answer.memo.content == content => Ok(*answer),
             ShardResponse::Committed(answer) if answer.memo.content.is_some() => {
-                Err(Error::key_of_another_write())
+                Err(Error::KeyReused)
             }
             ShardResponse::Committed(_) => Err(used_before_upgrade()),
             _ => Err(self.unexpected()),

@@ -105,7 +105,8 @@ impl Client {
     /// # Errors
     ///
     /// That of the closure; nothing is written then. [`Error::UniqueViolation`],
-    /// [`Error::RuleViolated`], [`Error::TransactionLimit`], [`Error::TransactionApplied`]. After
+    /// [`Error::RuleViolated`], [`Error::TransactionLimit`], [`Error::TransactionTimeout`],
+    /// [`Error::TransactionApplied`]. After
     /// [`Error::Unavailable`], [`Error::outcome`] says whether it may be committed.
     ///
     /// # Examples
@@ -328,14 +329,7 @@ impl Transaction {
     }
 
     fn too_long(&self) -> Error {
-        let limit = format!("{} seconds", self.0.limit.0.as_secs_f64());
-        let limit = match self.0.attempt {
-            0 => limit,
-            conflicts => {
-                format!("{limit}, after {}", crate::types::counted(conflicts.into(), "conflicts"))
-            }
-        };
-        Error::transaction_timeout(&limit)
+        Error::TransactionTimeout { limit: self.0.limit.0, conflicts: self.0.attempt }
     }
 
     /// Waits until no other call of the transaction is under way. The first takes the holds.
@@ -416,8 +410,8 @@ impl Transaction {
                         "one of its databases was deleted"
                     }
                     Error::DatabaseGone { .. } => REDEFINED,
-                    error if error.is_resharded() => "one of its databases was resharded",
-                    error if error.is_unclaimed() => REDEFINED,
+                    Error::Resharded => "one of its databases was resharded",
+                    Error::Unclaimed => REDEFINED,
                     _ => return None,
                 };
                 let names: Vec<String> = self.0.state.lock().routes.keys().cloned().collect();

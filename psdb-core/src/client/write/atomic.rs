@@ -25,7 +25,7 @@ use crate::client::{Client, scope::Scope};
 use crate::codec::{digest, frame};
 use crate::protocol::{DatabaseNote, shard_calls};
 use crate::transport::BoxFuture;
-use crate::types::{Case, DatabaseId, Error, Limits, Outcome, Result, ShardId};
+use crate::types::{DatabaseId, Error, Limits, Outcome, Result, ShardId};
 
 /// The idempotency key of a transaction, and what makes its note from its result.
 type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
@@ -66,7 +66,7 @@ impl Database {
     /// The error of a transaction, for a caller that has begun none. Its timeout is the call's.
     fn without_transaction(&self, error: Error) -> Error {
         match error {
-            error if error.case() == Some(Case::TransactionTimeout) => {
+            Error::TransactionTimeout { .. } => {
                 let what = format!("database '{}'", self.name());
                 let after = self.timeout().min(Limits::TRANSACTION_TIME);
                 Error::DeadlineExceeded { what, after, outcome: Outcome::NotApplied }
@@ -138,7 +138,7 @@ impl Database {
             Ok((content, result)) if content == receipt.content => Ok(result),
             // Release 0.1.2 has stored it, and has not noted for which database of this name.
             Ok((content, _)) if content == call.content => Err(used_before_upgrade()),
-            _ => Err(Error::key_of_another_write()),
+            _ => Err(Error::KeyReused),
         }
     }
 

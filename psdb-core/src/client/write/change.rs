@@ -41,7 +41,7 @@ impl Changed {
             (Note::Refused(error), _) | (_, Some(CommitResult::Refused(error))) => {
                 return Err(error);
             }
-            (_, Some(CommitResult::Unclaimed(_))) => return Err(Error::unclaimed()),
+            (_, Some(CommitResult::Unclaimed(_))) => return Err(Error::Unclaimed),
             (Note::Change { id, .. }, Some(CommitResult::Applied { version })) => (id, version),
             _ => return Err(shard_calls::unexpected(shard)),
         };

@@ -27,6 +27,7 @@ use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
+use crate::format::error::StoredError;
 use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt, shard_calls};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
@@ -244,8 +245,10 @@ impl Database {
                 let insert =
                     |database, transaction| insert_claiming(database, transaction, documents, part);
                 let number = [group_of(group[0].0), round];
-                let done = match self.write_atomically(call, Some(number), insert).await {
-                    Ok(done) => done,
+                let done: Vec<_> = match self.write_atomically(call, Some(number), insert).await {
+                    Ok(done) => {
+                        done.into_iter().map(|(at, it)| (at, it.map_err(Error::from))).collect()
+                    }
                     // The rule is new, or depends on the time of the commit.
                     Err(Error::RuleViolated { .. }) if part.len() > 1 => {
                         self.router().forget(self.name());
@@ -300,7 +303,7 @@ impl Database {
                 self.store_by_shard(route, (documents, repeats), placed, call, results).await?;
             unclaimed.append(&mut placed);
             if results.iter().any(Option::is_none) {
-                return Err(Error::resharded());
+                return Err(Error::Resharded);
             }
             unclaimed.sort_unstable_by_key(|(position, _)| *position);
             placed = std::mem::take(unclaimed);
@@ -443,13 +446,15 @@ async fn insert_claiming(
     transaction: Transaction,
     documents: &[NewDocument],
     placed: &[Placed],
-) -> Result<Vec<(usize, Result<Inserted>)>> {
+) -> Result<Vec<(usize, Result<Inserted, StoredError>)>> {
     let with_id = |(position, id): &Placed| {
         let NewDocument { bytes, has_metadata, .. } = &documents[*position];
         NewDocument { id: Some(id.clone()), bytes: bytes.clone(), has_metadata: *has_metadata }
     };
     let new: Vec<_> = placed.iter().map(with_id).collect();
     let results = transaction.insert_each(&database, &new).await?;
+    // They are stored in the receipt of the transaction.
+    let results = results.into_iter().map(|result| result.map_err(StoredError::from));
     Ok(placed.iter().map(|(position, _)| *position).zip(results).collect())
 }
 
@@ -497,8 +502,8 @@ fn place_results(
         // A repeat can get the refusals of its condition.
         let written = written.map_err(|error| match error {
             // The earlier document may have expired on arrival.
-            Error::VersionConflict { .. } if route.lifetime.is_some() => Error::unclaimed(),
-            Error::DocumentNotFound { .. } if repeats.contains(&position) => Error::unclaimed(),
+            Error::VersionConflict { .. } if route.lifetime.is_some() => Error::Unclaimed,
+            Error::DocumentNotFound { .. } if repeats.contains(&position) => Error::Unclaimed,
             Error::VersionConflict { id, .. } if repeats.contains(&position) => {
                 Error::DocumentExists { id }
             }

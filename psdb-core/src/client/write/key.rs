@@ -18,7 +18,7 @@ impl RouterCore {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] if another write has it, and this call has not begun.
+    /// [`Error::KeyReused`] if another write has it, and this call has not begun.
     #[inline(never)]
     pub(crate) fn check_key<'a>(
         &'a self,
@@ -38,7 +38,7 @@ impl RouterCore {
             if uses.contains(&KeyUse::Own) {
                 Ok(())
             } else if uses.contains(&KeyUse::Other) {
-                Err(Error::key_of_another_write())
+                Err(Error::KeyReused)
             } else if uses.contains(&KeyUse::Unknown) {
                 Err(used_before_upgrade())
             } else {
@@ -51,7 +51,7 @@ impl RouterCore {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] if another write has the key there.
+    /// [`Error::KeyReused`] if another write has the key there.
     pub(crate) async fn note_key(&self, place: Place, call: WriteCall) -> Result<()> {
         match self.begin_write(place, call, 1).commit(Work::Choose(None)).await {
             // The receipt of the transaction decides whether a late retry is safe.

@@ -387,7 +387,7 @@ fn progress_after(
 
 /// The same error, which names a document that is left because other writes kept changing it.
 fn while_busy(error: Error, busy: &DocumentId) -> Error {
-    match error {
+    match error.without_fence() {
         Error::Unavailable { what, reason, outcome } => {
             let reason = format!("{reason}; document '{busy}' is left, which others keep changing");
             Error::Unavailable { what, reason, outcome }

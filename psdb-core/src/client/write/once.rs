@@ -66,7 +66,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] if another write has the key.
+    /// [`Error::KeyReused`] if another write has the key.
     pub(crate) async fn once<T: Serialize + DeserializeOwned + Send>(
         &self,
         asked: LongChange<'_>,
@@ -187,7 +187,7 @@ impl Completed {
     /// The answer to a call with this `content`. `present` is the database that is called `name`.
     fn answer(self, content: u64, (name, present): (&str, Result<DatabaseId>)) -> Result<Bytes> {
         if content != self.content {
-            return Err(Error::key_of_another_write());
+            return Err(Error::KeyReused);
         }
         match present {
             Ok(id) if id != self.database => Err(Error::key_of_deleted_database(name)),

@@ -65,7 +65,9 @@ impl Feed {
                         return Ok(FeedPage { is_full: true, ..page });
                     }
                     // A brief meter ends much earlier, and then the caller tries a full one.
-                    Err(Error::QueryLimit { .. }) if page.end > *after && meter.may_scan() => {
+                    Err(Error::QueryLimit { .. } | Error::Cancelled)
+                        if page.end > *after && meter.may_scan() =>
+                    {
                         return Ok(FeedPage { is_full: true, ..page });
                     }
                     Err(error) => return Err(error),

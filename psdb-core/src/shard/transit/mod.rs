@@ -38,7 +38,7 @@ use crate::protocol::{Cause, FeedSettings, IndexDefinition, LEFT_VERSION, Scanne
 use crate::raft::{Position, StateError};
 use crate::storage::{Snapshot, Store};
 use crate::types::{
-    DatabaseId, DocumentId, Error, LogIndex, PlantedBug, Result, ShardId, is_planted,
+    DatabaseId, DocumentId, Error, LogIndex, Outcome, PlantedBug, Result, ShardId, is_planted,
     validate_document_id,
 };
 
@@ -73,8 +73,10 @@ impl Transit {
     pub(super) fn check_serves(&self) -> Result<()> {
         match self.phase {
             Phase::Serving | Phase::Leaving { is_fenced: false, .. } => Ok(()),
-            Phase::Leaving { .. } | Phase::Arriving(_) => Err(Error::fenced()),
-            Phase::Left => Err(Error::resharded()),
+            Phase::Leaving { .. } | Phase::Arriving(_) => {
+                Err(Error::Fenced { outcome: Outcome::NotApplied })
+            }
+            Phase::Left => Err(Error::Resharded),
         }
     }
 

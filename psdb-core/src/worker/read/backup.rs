@@ -95,7 +95,7 @@ impl SnapshotScan {
             && blocks.len() < BLOCKS_PER_ANSWER
         {
             if stop.load(Ordering::Relaxed) {
-                return Err(Error::cancelled());
+                return Err(Error::Cancelled);
             }
             let Some(mut block) = self.next_block()? else { return Ok((blocks, true)) };
 

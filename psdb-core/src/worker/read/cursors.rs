@@ -299,7 +299,7 @@ impl Cursors {
         if bytes <= limit || work.bytes() == 0 {
             return Ok(());
         }
-        Err(Error::no_room_for_results(&self.node, bytes, limit))
+        Err(Error::NoRoomForResults { node: self.node.to_string(), bytes, limit })
     }
 
     fn overloaded(&self, what: &str, waiting: usize, limit: usize) -> Error {

@@ -130,7 +130,7 @@ impl Feeds {
             let is_at_end = has_left && page.is_idle;
             let wants_records = !matches!(request.wanted, Wanted::Skip(_));
             if is_at_end && wants_records && page.end == first {
-                return Err(Error::resharded().into());
+                return Err(Error::Resharded.into());
             }
             let is_over =
                 if page.is_full { passed >= longest } else { wait.is_zero() || is_at_end };

@@ -238,7 +238,7 @@ impl StepPlan {
 /// A search that was stopped has written nothing, so the next leader can make its step.
 fn retryable(error: Error, shard: ShardId) -> Error {
     match error {
-        Error::QueryLimit { .. } if error.code() == Code::Unavailable => unavailable(&error, shard),
+        Error::Cancelled => unavailable(&error, shard),
         error => error,
     }
 }
@@ -251,7 +251,6 @@ fn unavailable(cause: &Error, shard: ShardId) -> Error {
 
 /// The same error, which says at which document it happened.
 fn naming(error: Error, id: &str) -> Error {
-    let is_mistake = error.code() == Code::InvalidArgument;
     match error {
         Error::InvalidDocument { reason } => {
             Error::InvalidDocument { reason: format!("'{id}': {reason}") }
@@ -259,7 +258,7 @@ fn naming(error: Error, id: &str) -> Error {
         Error::InvalidRequest { reason } => {
             Error::InvalidRequest { reason: format!("{reason} (document '{id}')") }
         }
-        Error::QueryLimit { limit } if is_mistake => {
+        Error::QueryLimit { limit } => {
             Error::QueryLimit { limit: format!("{limit} (document '{id}')") }
         }
         error => error,

@@ -311,8 +311,7 @@ impl Stage {
     pub(crate) fn count(&self, result: Result<()>) {
         let outcome = match result {
             Ok(()) => "done",
-            // The only limit that these transactions reach is that of their time.
-            Err(Error::TransactionLimit { .. }) => "too long",
+            Err(Error::TransactionTimeout { .. }) => "too long",
             Err(error) => {
                 assert_no_mistake(&error);
                 if error.outcome() == Outcome::Unknown { "unknown" } else { "not applied" }

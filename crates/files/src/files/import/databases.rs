@@ -259,8 +259,15 @@ async fn make_unique(
 
 /// Whether the error concerns only a unique index, so that documents can still be imported.
 fn is_refusal_of_index(error: &Error) -> bool {
-    matches!(error, Error::Duplicates { .. } | Error::IndexExists { .. } | Error::NotReady { .. })
-        || error.code() == Code::InvalidArgument
+    matches!(
+        error,
+        Error::Duplicates { .. }
+            | Error::IndexExists { .. }
+            | Error::NotReady { .. }
+            | Error::Moved { .. }
+            | Error::Resharded
+            | Error::Unclaimed
+    ) || error.code() == Code::InvalidArgument
 }
 
 fn note(database: &Database, index: &str, remark: &str) -> ImportEvent {

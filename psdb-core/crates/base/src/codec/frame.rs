@@ -23,6 +23,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::types::Error;
+
 const HEADER_BYTES: usize = 9;
 /// The version of the frames that this build writes.
 pub const VERSION: u8 = 2;
@@ -77,6 +79,19 @@ pub enum FrameError {
     /// The payload is not what was expected.
     #[error("the payload does not decode: {0}")]
     Payload(String),
+}
+
+impl FrameError {
+    /// The refusal of a request that has this error. An intact one may be of a later release.
+    pub fn refusal(&self) -> Error {
+        let reason = self.to_string();
+        match self {
+            FrameError::Version(_) | FrameError::Payload(_) => Error::UnreadableRequest { reason },
+            FrameError::Length { .. } | FrameError::Checksum { .. } => {
+                Error::InvalidRequest { reason }
+            }
+        }
+    }
 }
 
 fn configuration() -> Configuration {

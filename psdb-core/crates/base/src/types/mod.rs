@@ -29,8 +29,7 @@ mod timestamp;
 mod value;
 mod value_serde;
 
-pub use error::{CANCELLED, Case};
-pub use error::{Code, Error, Outcome, Result};
+pub use error::{Code, Error, KEY_REUSED, Outcome, Result};
 pub use feature::Feature;
 pub use field_path::FieldPath;
 pub use generation::Generation;

@@ -29,6 +29,7 @@ pub fn computed_fields(
             Error::LambdaRaised { id, raised: raised.to_string() }
         }
         EvalError::Limit(limit) => Error::QueryLimit { limit },
+        EvalError::Cancelled => Error::Cancelled,
     })?;
     let Value::Object(fields) = value else {
         let kind = value.type_name();

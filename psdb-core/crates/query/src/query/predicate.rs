@@ -89,6 +89,7 @@ impl Predicate {
                 "one document took too many steps; the limit is about 8000".into(),
             ),
             Err(EvalError::Limit(limit)) => Verdict::Undecided(limit),
+            Err(EvalError::Cancelled) => Verdict::Undecided(Error::Cancelled.to_string()),
         }
     }
 }

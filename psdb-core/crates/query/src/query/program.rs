@@ -383,7 +383,7 @@ impl Program {
     ///
     /// # Errors
     ///
-    /// The same as [`Program::matches`], and [`EvalError::Limit`] when the query is cancelled.
+    /// The same as [`Program::matches`], and [`EvalError::Cancelled`].
     #[inline]
     pub fn matches_within<'d>(
         &self,
@@ -438,7 +438,7 @@ impl Program {
     ///
     /// # Errors
     ///
-    /// The same as [`Program::evaluate`], and [`EvalError::Limit`] when the query is cancelled.
+    /// The same as [`Program::evaluate`], and [`EvalError::Cancelled`].
     pub fn evaluate_within<'d>(
         &self,
         document: impl Into<ObjectRef<'d>>,

@@ -9,19 +9,25 @@
 //! 1. An error has [`Outcome::NotApplied`] only where that is certain. A failure after a proposal
 //!    entered a Raft log is [`Outcome::Unknown`].
 //! 2. `code`, `outcome` and `is_retryable` match exhaustively, so that a new variant must decide.
+//! 3. A new variant goes last, since its position is its number in messages. What is stored has a
+//!    form of its own, `format::error` in `psdb-core`.
 //!
 //! A reply that names another leader is not an error: the client follows it by itself.
 
-mod released_texts;
+mod wording;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use released_texts::{CANCELLED, Case};
-use released_texts::{is_or_are, load, no_answer_from};
+use wording::{THIS_DATABASE, is_or_are, load, no_answer_from};
 
 use super::{Address, DatabaseId, DocumentId, LogIndex, Timestamp};
+
+/// What is wrong with a request that fails with [`Error::KeyReused`].
+pub const KEY_REUSED: &str =
+    "this request id was used for another write; give each write an id of its own";
+const FENCED: &str = "it is switching to other shards";
 
 /// A result with the public [`enum@Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -138,7 +144,7 @@ pub enum Error {
         hint: Option<String>,
     },
     /// The query cannot be answered, or exceeded a limit for one query: make it smaller, or narrow
-    /// it down. Or its node has no room for more results, or is stopping: try again later.
+    /// it down.
     #[error("query stopped: {limit}")]
     QueryLimit {
         /// Which limit, with its size, or what cannot be answered.
@@ -566,6 +572,76 @@ pub enum Error {
         /// Which of these it is.
         reason: String,
     },
+    /// The database has migrated to another cluster. Connect to that one: a client never does so by
+    /// itself.
+    #[error(
+        "{} this database is not possible now: it has moved to {address}",
+        if *.is_read { "using" } else { "changing" }
+    )]
+    Moved {
+        /// The address of that cluster.
+        address: String,
+        /// Whether a read was refused, and not a write.
+        is_read: bool,
+    },
+    /// The database has other shards now. No attempt of the request was applied; send it again.
+    #[error(
+        "using the former shards of this database is not possible now: it was resharded; send the \
+         request again. A client of release 0.1.2 does not follow: build its program with a later \
+         release"
+    )]
+    Resharded,
+    /// The shards of the database hold its requests up while a resharding ends. Try again.
+    #[error("{THIS_DATABASE} is unavailable: {FENCED}")]
+    Fenced {
+        /// Whether an earlier attempt may have been applied.
+        outcome: Outcome,
+    },
+    /// A write gains a value of a unique index without its entry. A client repeats it as a
+    /// transaction by itself.
+    #[error(
+        "writing a new value of a unique index is not possible now: it needs a client of release \
+         0.1.2 or later"
+    )]
+    Unclaimed,
+    /// Another write has the idempotency key. Give each write a key of its own.
+    #[error("invalid request: {KEY_REUSED}")]
+    KeyReused,
+    /// The node cannot decode the request. Upgrade it.
+    #[error("invalid request: {reason}")]
+    UnreadableRequest {
+        /// What it does not know.
+        reason: String,
+    },
+    /// The query has ended because its node stops, or because its client is gone. Run it again.
+    #[error("query stopped: the query was cancelled")]
+    Cancelled,
+    /// A node has no room for more results, which all its queries share. Clients do not retry by
+    /// themselves, because each retry would compute all results again.
+    #[error(
+        "query stopped: the cursors on {node} would keep {bytes} bytes of results, the limit is \
+         {limit}; narrow the query or limit it, or try again when others have been read"
+    )]
+    NoRoomForResults {
+        /// The name of the node.
+        node: String,
+        /// How many bytes it would keep.
+        bytes: u64,
+        /// How many it may keep.
+        limit: u64,
+    },
+    /// The transaction has run out of time, and was not applied. Run it again with shorter pauses.
+    #[error(
+        "the transaction was not applied: it took more than {} seconds{}",
+        limit.as_secs_f64(),
+        after_conflicts(*conflicts)
+    )]
+    TransactionTimeout {
+        /// The time that it had.
+        limit: Duration,
+        /// How many of its attempts have ended with a conflict.
+        conflicts: u32,
+    },
 }
 
 /// The values that several documents have, for the text of an error.
@@ -624,14 +700,18 @@ fn at_offset(offset: u64) -> String {
     if offset == 0 { String::new() } else { format!(" at offset {offset}") }
 }
 
+fn after_conflicts(count: u32) -> String {
+    match count {
+        0 => String::new(),
+        _ => format!(", after {}", super::counted(count.into(), "conflicts")),
+    }
+}
+
 impl Error {
     /// The canonical class of this error.
     pub fn code(&self) -> Code {
         match self {
-            // The cause is often a shard that does not answer.
-            Error::TransactionLimit { .. } if self.case() == Some(Case::TransactionTimeout) => {
-                Code::DeadlineExceeded
-            }
+            // A query that exceeds a limit of its own would fail on an idle node too.
             Error::InvalidDocument { .. }
             | Error::ReservedField { .. }
             | Error::InvalidName { .. }
@@ -639,17 +719,15 @@ impl Error {
             | Error::InvalidPageToken { .. }
             | Error::InvalidFeedToken { .. }
             | Error::TransactionLimit { .. }
+            | Error::KeyReused
+            | Error::UnreadableRequest { .. }
+            | Error::QueryLimit { .. }
             | Error::InvalidQuery { .. } => Code::InvalidArgument,
             Error::TransactionConflict { .. } => Code::Aborted,
-            // A query that exceeds a limit of its own would fail on an idle node too.
-            Error::QueryLimit { .. } => match self.case() {
-                Some(Case::Cancelled) => Code::Unavailable,
-                Some(Case::NoRoomForResults) => Code::ResourceExhausted,
-                _ => Code::InvalidArgument,
-            },
-            Error::Overloaded { .. } | Error::DiskFull { .. } | Error::LockLimit { .. } => {
-                Code::ResourceExhausted
-            }
+            Error::Overloaded { .. }
+            | Error::DiskFull { .. }
+            | Error::LockLimit { .. }
+            | Error::NoRoomForResults { .. } => Code::ResourceExhausted,
             Error::DatabaseNotFound { .. }
             | Error::DatabaseGone { .. }
             | Error::DocumentNotFound { .. }
@@ -684,11 +762,19 @@ impl Error {
             | Error::FeedGap { .. }
             | Error::AcrossClear { .. }
             | Error::WrongKey { .. }
+            | Error::Moved { .. }
+            | Error::Resharded
+            | Error::Unclaimed
             | Error::NewerFormat { .. } => Code::FailedPrecondition,
             Error::Unavailable { .. }
             | Error::SessionEvicted { .. }
+            | Error::Fenced { .. }
+            | Error::Cancelled
             | Error::ShuttingDown { .. } => Code::Unavailable,
-            Error::DeadlineExceeded { .. } => Code::DeadlineExceeded,
+            // The cause of a transaction's timeout is often a shard that does not answer.
+            Error::DeadlineExceeded { .. } | Error::TransactionTimeout { .. } => {
+                Code::DeadlineExceeded
+            }
             Error::Corrupt { .. } => Code::DataLoss,
             Error::Storage { .. } | Error::Internal { .. } => Code::Internal,
         }
@@ -699,6 +785,7 @@ impl Error {
         match self {
             Error::Unavailable { outcome, .. }
             | Error::DeadlineExceeded { outcome, .. }
+            | Error::Fenced { outcome }
             | Error::Internal { outcome, .. } => *outcome,
             Error::PartlyDone { .. }
             | Error::Unsettled { .. }
@@ -752,6 +839,14 @@ impl Error {
             | Error::AcrossClear { .. }
             | Error::WrongKey { .. }
             | Error::InvalidFeedToken { .. }
+            | Error::Moved { .. }
+            | Error::Resharded
+            | Error::Unclaimed
+            | Error::KeyReused
+            | Error::UnreadableRequest { .. }
+            | Error::Cancelled
+            | Error::NoRoomForResults { .. }
+            | Error::TransactionTimeout { .. }
             | Error::NewerFormat { .. } => Outcome::NotApplied,
         }
     }
@@ -762,6 +857,7 @@ impl Error {
             Error::Unavailable { .. }
             | Error::DeadlineExceeded { .. }
             | Error::Overloaded { .. }
+            | Error::Fenced { .. }
             | Error::ShuttingDown { .. } => true,
             Error::Unsettled { cause } => cause.is_retryable(),
             Error::InvalidDocument { .. }
@@ -814,6 +910,14 @@ impl Error {
             | Error::AcrossClear { .. }
             | Error::WrongKey { .. }
             | Error::InvalidFeedToken { .. }
+            | Error::Moved { .. }
+            | Error::Resharded
+            | Error::Unclaimed
+            | Error::KeyReused
+            | Error::UnreadableRequest { .. }
+            | Error::Cancelled
+            | Error::NoRoomForResults { .. }
+            | Error::TransactionTimeout { .. }
             | Error::Internal { .. } => false,
         }
     }
@@ -840,6 +944,16 @@ impl Error {
         )
     }
 
+    /// The new address of a database that has refused a request because it has migrated to another
+    /// cluster. A client never connects there by itself.
+    pub fn new_address(&self) -> Option<&str> {
+        match self {
+            Error::Moved { address, .. } => Some(address),
+            Error::Unsettled { cause } | Error::PartlyDone { cause, .. } => cause.new_address(),
+            _ => None,
+        }
+    }
+
     /// Whether no node that could answer was reached in time.
     pub fn is_unavailable(&self) -> bool {
         matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
@@ -854,6 +968,23 @@ impl Error {
             reason: format!("{from} sent an unexpected response"),
             outcome: Outcome::Unknown,
         }
+    }
+
+    /// Whether this is [`Error::Resharded`].
+    pub fn is_resharded(&self) -> bool {
+        matches!(self, Error::Resharded)
+    }
+
+    /// Whether this is [`Error::Unclaimed`].
+    pub fn is_unclaimed(&self) -> bool {
+        matches!(self, Error::Unclaimed)
+    }
+
+    /// Turns [`Error::Fenced`] into an [`Error::Unavailable`] with the same text, for a caller that
+    /// adds to its reason.
+    pub fn without_fence(self) -> Error {
+        let Error::Fenced { outcome } = self else { return self };
+        Error::Unavailable { what: THIS_DATABASE.into(), reason: FENCED.into(), outcome }
     }
 
     /// The end of a reader that would miss changes.
@@ -891,6 +1022,7 @@ impl Error {
             Error::DeadlineExceeded { what, after, .. } => {
                 Error::DeadlineExceeded { what, after, outcome }
             }
+            Error::Fenced { .. } => Error::Fenced { outcome },
             Error::Internal { reason, .. } => Error::Internal { reason, outcome },
             error => Error::Unsettled { cause: Box::new(error) },
         }
@@ -913,6 +1045,7 @@ impl Error {
             Error::DeadlineExceeded { what, after, .. } => {
                 Error::DeadlineExceeded { what, after, outcome }
             }
+            Error::Fenced { .. } => Error::Fenced { outcome },
             Error::Internal { reason, .. } => Error::Internal { reason, outcome },
             error => error,
         }

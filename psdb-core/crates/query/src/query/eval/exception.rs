@@ -16,6 +16,8 @@ pub enum EvalError {
     /// The lambda exceeded a limit or needs something that PSDB does not support. The text tells
     /// which. The whole query ends.
     Limit(String),
+    /// The query was cancelled.
+    Cancelled,
 }
 
 /// The result of an evaluation, or of a step of it.

@@ -22,7 +22,7 @@ use crate::query::limits::{
     BRIEF_DOCUMENTS, CANCEL_EVERY, COUNTED_ENTRIES, DOCUMENT_FUEL, MEMORY_BYTES, QUERY_FUEL,
     SWEPT_BYTES,
 };
-use crate::types::{CANCELLED, Error};
+use crate::types::Error;
 
 /// The longest part of a text that is read between two charges, in bytes.
 const MAX_CHUNK_BYTES: usize = 16 << 10;
@@ -253,7 +253,7 @@ impl Meter {
     fn refill(&self, steps: u64) -> Eval<()> {
         if self.cancelled.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) {
             self.skips_costly.set(false);
-            return Err(EvalError::Limit(CANCELLED.into()));
+            return Err(EvalError::Cancelled);
         }
 
         // The missing steps and a full new slice.
@@ -329,6 +329,7 @@ fn out_of_steps() -> EvalError {
 fn ended(error: EvalError) -> Error {
     match error {
         EvalError::Limit(limit) => Error::QueryLimit { limit },
+        EvalError::Cancelled => Error::Cancelled,
         EvalError::Raised(raised) => Error::QueryLimit { limit: raised.to_string() },
     }
 }

@@ -24,7 +24,7 @@ const ID_OVERHEAD: u64 = 40;
 ///
 /// # Errors
 ///
-/// [`crate::Error::QueryLimit`] when the query is cancelled or the ids take too much memory, and
+/// [`crate::Error::Cancelled`], [`crate::Error::QueryLimit`] if the ids take too much memory, and
 /// the errors of reading the source.
 pub(crate) fn ids<S: Source>(
     source: &S,

@@ -149,7 +149,7 @@ impl OrderedIds {
     ///
     /// # Errors
     ///
-    /// [`crate::Error::QueryLimit`] when the query is cancelled, or when the ids of one value must
+    /// [`crate::Error::Cancelled`], [`crate::Error::QueryLimit`] when the ids of one value must
     /// be sorted and take too much memory. Otherwise the errors of reading the source.
     pub(crate) fn next<S: Source>(
         &mut self,

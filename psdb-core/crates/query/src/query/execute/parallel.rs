@@ -124,7 +124,8 @@ pub(crate) fn sift<S: Source>(
             ids.push(DocumentId::from(id_of(document)));
             matches += u64::from(result.is_ok());
             let is_enough = matches == wanted || ids.len() == MAX_SIFTED_IDS;
-            let is_over = is_enough || matches!(result, Err(EvalError::Limit(_)));
+            let is_over =
+                is_enough || matches!(result, Err(EvalError::Limit(_) | EvalError::Cancelled));
             Ok(if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         });
         found[at].get_or_init(|| ids);

@@ -532,6 +532,7 @@ impl From<EvalError> for Stop {
         match error {
             EvalError::Raised(raised) => raised.into(),
             EvalError::Limit(limit) => Error::QueryLimit { limit }.into(),
+            EvalError::Cancelled => Error::Cancelled.into(),
         }
     }
 }

@@ -113,6 +113,7 @@ impl Joining {
                 Ok(value) if !value.is_null() => write_key(&value, &mut key),
                 Ok(_) | Err(EvalError::Raised(_)) => return Ok(None),
                 Err(EvalError::Limit(limit)) => return Err(Error::QueryLimit { limit }),
+                Err(EvalError::Cancelled) => return Err(Error::Cancelled),
             }
         }
         Ok(Some(key))

@@ -116,6 +116,7 @@ impl ScoredWords {
                 Ok(frequencies) => counts.add_text(&query, &frequencies),
                 Err(EvalError::Raised(_)) => {}
                 Err(EvalError::Limit(limit)) => return Err(Error::QueryLimit { limit }),
+                Err(EvalError::Cancelled) => return Err(Error::Cancelled),
             }
             Ok(())
         };

@@ -167,7 +167,7 @@ impl SearchIndex {
         match eval::evaluate((subject.code(), &[]), ValueRef::Object(document), &meter, take) {
             Ok(indexed) => indexed,
             Err(EvalError::Raised(_)) => Indexed::Nothing,
-            Err(EvalError::Limit(_)) => Indexed::Unindexed,
+            Err(EvalError::Limit(_) | EvalError::Cancelled) => Indexed::Unindexed,
         }
     }
 

@@ -52,6 +52,7 @@ fn outcome(
         Ok(text) => Ok(text),
         Err(EvalError::Raised(raised)) => Ok(format!("!{raised}")),
         Err(EvalError::Limit(reason)) => Err(reason),
+        Err(EvalError::Cancelled) => unreachable!("no one cancels this meter"),
     }
 }
 

@@ -203,6 +203,7 @@ impl Skipped {
                 Ok(None)
             }
             Err(EvalError::Limit(limit)) => Err(Error::QueryLimit { limit }),
+            Err(EvalError::Cancelled) => Err(Error::Cancelled),
         }
     }
 
@@ -240,7 +241,7 @@ pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted>
 ///
 /// # Errors
 ///
-/// The same as [`count`], and [`Error::QueryLimit`] when the query is cancelled.
+/// The same as [`count`], and [`Error::Cancelled`].
 pub fn count_within<S: Source>(
     source: &S,
     filter: Option<&Program>,

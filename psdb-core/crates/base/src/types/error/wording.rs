@@ -1,0 +1,144 @@
+//! The parts of errors that are only words: a step, a line, the name of a database, a plural.
+//!
+//! They are added to the text of an error after it was made. No decision about a request depends on
+//! them.
+//!
+//! Invariant: apart from the stored form, no other code looks into the text of an error. The tidy
+//! test checks that.
+
+use super::Error;
+
+const STEP: &str = "step ";
+/// How a node names a database whose name it does not reveal.
+pub(super) const THIS_DATABASE: &str = "this database";
+
+#[doc(hidden)]
+impl Error {
+    /// Puts `prefix`, which names a step of a pipeline, in front of a text that has no step yet.
+    pub fn in_step(mut self, prefix: &str) -> Error {
+        if let Error::QueryLimit { limit: text }
+        | Error::InvalidRequest { reason: text }
+        | Error::InvalidDocument { reason: text }
+        | Error::InvalidQuery { message: text, .. } = &mut self
+            && !text.starts_with(STEP)
+        {
+            text.insert_str(0, prefix);
+        }
+        self
+    }
+
+    /// The position of the step of a pipeline that is not valid, from 0.
+    pub fn invalid_step(&self) -> Option<usize> {
+        let (Error::InvalidRequest { reason: text } | Error::InvalidQuery { message: text, .. }) =
+            self
+        else {
+            return None;
+        };
+        let number = text.strip_prefix(STEP)?.split([' ', ':']).next()?;
+        number.parse::<usize>().ok()?.checked_sub(1)
+    }
+
+    /// The same error of a JSON document, for one that has `lines` other lines before it.
+    pub fn below_lines(self, lines: u64) -> Error {
+        let Error::InvalidDocument { reason } = self else { return self };
+        let moved = reason.rsplit_once("(line ").and_then(|(text, place)| {
+            let (number, column) = place.split_once(',')?;
+            Some(format!("{text}(line {},{column}", number.parse::<u64>().ok()? + lines))
+        });
+        Error::InvalidDocument { reason: moved.unwrap_or(reason) }
+    }
+
+    /// The refusal of a handshake, which a node sends as text only.
+    pub fn refused_handshake(text: &str) -> Error {
+        let reason = text.strip_prefix("access refused: ").unwrap_or(text).to_owned();
+        Error::Unauthenticated { reason }
+    }
+
+    /// Names the database in a missing permission. `name` learns whether that is one to read.
+    pub fn naming_database(self, name: &dyn Fn(bool) -> String) -> Error {
+        let Error::PermissionDenied { user, action } = self else { return self };
+        let action = action.replace(THIS_DATABASE, &name(action.starts_with("read")));
+        Error::PermissionDenied { user, action }
+    }
+}
+
+/// The beginning of an error's text when `what` did not answer.
+pub(super) fn no_answer_from(what: &str) -> String {
+    if is_plural(what) {
+        format!("no answer from {what}")
+    } else {
+        format!("{what} is unavailable")
+    }
+}
+
+/// The verb that follows `what`.
+pub(super) fn is_or_are(what: &str) -> &'static str {
+    if is_plural(what) { "are" } else { "is" }
+}
+
+/// What the counted things of an overloaded `what` do.
+pub(super) fn load(what: &str) -> &'static str {
+    let is_kept = what.ends_with("(open transactions)") || what.ends_with("(snapshots)");
+    if is_kept { "are open" } else { "requests wait" }
+}
+
+/// The masters are the only group with a name in the plural.
+fn is_plural(what: &str) -> bool {
+    what.starts_with("the masters")
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves the words and the codes of errors whose texts are composed.
+
+    use std::time::Duration;
+
+    use super::*;
+    use crate::types::{Code, Outcome};
+
+    #[test]
+    fn each_variant_has_its_words_and_its_code() {
+        let timeout =
+            |conflicts| Error::TransactionTimeout { limit: Duration::from_secs(5), conflicts };
+        let own = Error::QueryLimit { limit: "the query took more than 5000000000 steps".into() };
+
+        for (error, words, code) in [
+            (Error::Cancelled, "the query was cancelled", Code::Unavailable),
+            (
+                Error::NoRoomForResults { node: "w1".into(), bytes: 9, limit: 8 },
+                "the cursors on w1 would keep 9 bytes",
+                Code::ResourceExhausted,
+            ),
+            (timeout(0), "it took more than 5 seconds", Code::DeadlineExceeded),
+            (timeout(2), "more than 5 seconds, after 2 conflicts", Code::DeadlineExceeded),
+            (
+                Error::Unclaimed,
+                "writing a new value of a unique index is not",
+                Code::FailedPrecondition,
+            ),
+            (Error::KeyReused, "this request id was used for another write", Code::InvalidArgument),
+            (own, "query stopped: the query took", Code::InvalidArgument),
+        ] {
+            assert!(error.to_string().contains(words), "{error}");
+            assert_eq!(error.code(), code, "{error}");
+        }
+    }
+
+    #[test]
+    fn the_masters_are_several_and_all_others_are_one() {
+        let unavailable = |what: &str| {
+            let reason = "r".into();
+            let outcome = Outcome::Unknown;
+            Error::Unavailable { what: what.into(), reason, outcome }.to_string()
+        };
+        assert_eq!(unavailable("the masters"), "no answer from the masters: r");
+        assert_eq!(unavailable("shard 3"), "shard 3 is unavailable: r");
+
+        let overloaded =
+            |what: &str| Error::Overloaded { what: what.into(), waiting: 2, limit: 2 }.to_string();
+        let rest = "overloaded: 2 requests wait, the limit is 2";
+        assert_eq!(overloaded("the masters"), format!("the masters are {rest}"));
+        assert_eq!(overloaded("shard 3"), format!("shard 3 is {rest}"));
+        assert!(overloaded("shard 3 (snapshots)").ends_with("2 are open, the limit is 2"));
+    }
+}
