@@ -11,11 +11,7 @@ use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-const RELEASED: &[(&str, &str)] = &[
-    ("9e68155", include_str!("released/9e68155.txt")),
-    ("16d7c18", include_str!("released/16d7c18.txt")),
-    ("ccd684f", include_str!("released/ccd684f.txt")),
-];
+const RELEASED: &str = include_str!("released/122f30e.txt");
 
 /// What programs speak, and what nodes speak among themselves.
 const DESCRIPTORS: [&[u8]; 2] = [
@@ -30,12 +26,9 @@ fn everything_of_a_released_protocol_is_still_there() {
         let lines: Vec<&str> = today.iter().map(String::as_str).collect();
         return std::fs::write(file, lines.join("\n") + "\n").expect("the file can be written");
     }
-    for (commit, released) in RELEASED {
-        assert!(released.lines().count() > 200, "{commit} has a protocol");
-        let missing = released.lines().filter(|line| !today.contains(*line));
-        let missing: Vec<&str> = missing.collect();
-        assert!(missing.is_empty(), "{commit} had this:\n{}", missing.join("\n"));
-    }
+    assert!(RELEASED.lines().count() > 200);
+    let missing: Vec<&str> = RELEASED.lines().filter(|line| !today.contains(*line)).collect();
+    assert!(missing.is_empty(), "the release had this:\n{}", missing.join("\n"));
 }
 
 /// Go's generator refuses a file without `go_package`. The import path has no host, so the code

@@ -8,16 +8,6 @@ mod promises;
 
 /// Today's program prints everything that the release of this commit printed for the same calls.
 #[test]
-fn scripts_for_9e68155_go_on_working() {
-    promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("../released/9e68155.txt"));
-}
-
-#[test]
-fn scripts_for_16d7c18_go_on_working() {
-    promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("../released/16d7c18.txt"));
-}
-
-#[test]
-fn scripts_for_ccd684f_go_on_working() {
-    promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("../released/ccd684f.txt"));
+fn scripts_for_122f30e_go_on_working() {
+    promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("../released/122f30e.txt"));
 }

@@ -9,16 +9,6 @@ mod promises;
 
 /// Today's node lists every option, variable and default that the released one listed.
 #[test]
-fn the_options_of_9e68155_go_on_working() {
-    promises::check(super::support::processes::BINARY, include_str!("../released/9e68155.txt"));
-}
-
-#[test]
-fn the_options_of_16d7c18_go_on_working() {
-    promises::check(super::support::processes::BINARY, include_str!("../released/16d7c18.txt"));
-}
-
-#[test]
-fn the_options_of_ccd684f_go_on_working() {
-    promises::check(super::support::processes::BINARY, include_str!("../released/ccd684f.txt"));
+fn the_options_of_122f30e_go_on_working() {
+    promises::check(super::support::processes::BINARY, include_str!("../released/122f30e.txt"));
 }
