@@ -86,7 +86,7 @@ impl Followers {
     }
 
     /// Waits until all nodes that were heard a short time ago have this version.
-    async fn wait_for(&self, env: &Env, version: u64) {
+    async fn wait_for(&self, env: &Env, version: u64, patience: Duration) {
         let mut heard = self.heard.subscribe();
         let all = async {
             loop {
@@ -99,7 +99,7 @@ impl Followers {
                 }
             }
         };
-        let _ = env.timeout(OBEY_TIMEOUT, all).await;
+        let _ = env.timeout(patience, all).await;
     }
 
     /// Those of these nodes that have not confirmed this version.
@@ -165,6 +165,11 @@ impl Core {
         timeout: Duration,
     ) -> Answer<Vec<String>> {
         let change = checked(change)?;
+        // The first user makes users required, so its caller could not repeat the request.
+        let is_first = matches!(change, AccessChange::CreateUser { .. })
+            && self.group.state().access().users.is_empty();
+        let patience = if is_first { OBEY_TIMEOUT.min(timeout / 2) } else { OBEY_TIMEOUT };
+
         let mut key = [0; 32];
         for part in key.chunks_mut(8) {
             part.copy_from_slice(&self.env.random_u64().to_le_bytes());
@@ -179,7 +184,7 @@ impl Core {
             let living = self.nodes(|status| status == WorkerStatus::Alive);
             self.followers.expect(living, self.health.leading_since());
         }
-        self.followers.wait_for(&self.env, version).await;
+        self.followers.wait_for(&self.env, version, patience).await;
         let all = if has_followers { self.nodes(|_| true) } else { Vec::new() };
         Ok(self.followers.behind(all, version))
     }
