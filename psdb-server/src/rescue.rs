@@ -2,8 +2,7 @@
 //!
 //! Each prints what it will do and what may be lost, and acts only after a confirmation.
 //!
-//! **See also:** `psdb::internal::master::StoppedMaster` and `psdb::internal::worker::StoppedWorker`, which change the
-//! directory.
+//! **See also:** `StoppedMaster` and `StoppedWorker` of the core, which change the directory.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -108,7 +107,7 @@ may be lost:
   - names of databases: a database that this master does not know is called recovered-ID
   - a restore that was not complete: its databases lack documents, and status does not say so
   - drains of workers, and deny_full_scan
-All nodes need release 0.1.2 or later afterwards. Recover only one master."
+Recover only one master."
     );
     confirm(arguments.yes)?;
 
