@@ -78,8 +78,8 @@ use psdb_core_base::{codec, sorted};
 pub mod env {
     pub(crate) use psdb_core_base::env::*;
     pub use psdb_core_base::env::{
-        Elapsed, EncryptionKey, Env, Fault, SimDisk, Sleep, SpillLimits, Task, TaskError, Timeout,
-        Wait, each,
+        Disk, Elapsed, EncryptionKey, Env, Fault, File, OpenMode, SimDisk, Sleep, SpillLimits,
+        Task, TaskError, Timeout, Wait, each,
     };
 }
 

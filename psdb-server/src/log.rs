@@ -1,6 +1,6 @@
 //! The log on standard error: text for people, JSON for machines.
 //!
-//! `PSDB_LOG` chooses what is logged, as in `PSDB_LOG=info,psdb_core::internal::raft=debug`. The default is
+//! `PSDB_LOG` chooses what is logged, as in `PSDB_LOG=info,psdb_core::raft=debug`. The default is
 //! all warnings and errors, and the information of this program itself. The Raft library is silent
 //! unless `PSDB_LOG` names it: it logs an error for every message to a node that is still starting.
 //!
@@ -47,7 +47,7 @@ mod tests {
             (Some("psdb_core=loud"), false, false),
             (Some("info"), false, false),
             (Some("trace"), false, true),
-            (Some("warn,psdb_core::internal::raft=debug"), false, true),
+            (Some("warn,psdb_core::raft=debug"), false, true),
             (Some("debug,openraft=off"), false, true),
             (Some("info,openraft=error"), true, false),
             (Some("openraft"), true, false),

@@ -11,7 +11,7 @@ const SHORTEST: usize = 8;
 /// The longest password, in bytes.
 const LONGEST: usize = 1_024;
 
-/// Hashes a password for [`psdb_core::internal::protocol::AccessChange`].
+/// Hashes a password for [`psdb_core::client::AccessChange`].
 ///
 /// # Errors
 ///

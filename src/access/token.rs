@@ -10,7 +10,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 pub struct NewToken {
     /// The token. Only its user has it.
     pub text: Hidden<String>,
-    /// Its hash, for [`psdb_core::internal::protocol::AccessChange::CreateToken`].
+    /// Its hash, for [`psdb_core::client::AccessChange::CreateToken`].
     pub hash: Hidden<TokenHash>,
 }
 

@@ -95,13 +95,16 @@ pub use crate::protocol::{
     SkippedDocuments, WorkerInfo, WorkerStatus,
 };
 
+#[cfg(test)]
+pub(crate) use write::atomic::tests::check_keys_from_before_the_upgrade;
+
 pub(crate) mod internal {
-    pub use super::pipeline::DocumentFile;
-    pub use super::read::find::Search;
-    pub use super::transaction::Attempt;
-    pub use super::typed::DocumentType;
-    pub use super::write::many::ManyFields;
-    pub use super::write::runs::UniqueValues;
+    pub use crate::client::pipeline::DocumentFile;
+    pub use crate::client::read::find::Search;
+    pub use crate::client::transaction::Attempt;
+    pub use crate::client::typed::DocumentType;
+    pub use crate::client::write::many::ManyFields;
+    pub use crate::client::write::runs::UniqueValues;
 }
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches

@@ -51,8 +51,8 @@ pub use prune::PruneBackups;
 pub(crate) use internal::*;
 
 pub(crate) mod internal {
-    pub use super::node::NodeHandler;
-    pub use super::report::{GroupReport, MetadataReport, NodeReport};
+    pub use crate::cluster::node::NodeHandler;
+    pub use crate::cluster::report::{GroupReport, MetadataReport, NodeReport};
 }
 pub(crate) use roster::Roster;
 

@@ -121,3 +121,9 @@ async fn a_held_upgrade_can_be_rolled_back_until_it_is_finished() {
     check_level(&cluster, INVENTED_LEVEL, "held too late").await;
     cluster.close().await.expect("closes");
 }
+
+#[tokio::test]
+async fn a_key_from_before_the_upgrade_is_refused_as_unknown() {
+    let cluster = Cluster::memory().await.expect("starts");
+    crate::client::check_keys_from_before_the_upgrade(cluster.client()).await;
+}

@@ -29,9 +29,9 @@ pub use ring::{HashRing, RingSpec, Successors};
 pub(crate) use internal::*;
 
 pub(crate) mod internal {
-    pub use super::bounded::bounded_capacity;
-    pub use super::ring::document_ring;
-    pub use super::shard_map::{Move, Placement, ShardMap};
+    pub use crate::sharding::bounded::bounded_capacity;
+    pub use crate::sharding::ring::document_ring;
+    pub use crate::sharding::shard_map::{Move, Placement, ShardMap};
 }
 pub(crate) use shard_map::EMBEDDED_SHARDS;
 

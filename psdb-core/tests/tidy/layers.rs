@@ -29,6 +29,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("cluster", 8),
     ("world", 9),
     ("testing", 10),
+    ("internal", 11),
 ];
 
 /// Pairs that are allowed within one layer.

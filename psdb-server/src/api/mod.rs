@@ -9,8 +9,8 @@
 //! Invariant: a service gets a client only for a user that a [`Permit`](permit::Permit) has
 //! admitted.
 //!
-//! **See also:** `psdb::internal::wire::methods` for the operation of each method, and `psdb::operations` and
-//! `psdb::client` for what the requests do.
+//! **See also:** `psdb::internal::wire::methods` for the operation of each method, and
+//! `psdb::operations` and `psdb::client` for what the requests do.
 
 mod access;
 mod batch;

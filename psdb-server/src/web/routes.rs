@@ -1,4 +1,5 @@
-//! The routes, each with the method of gRPC that answers it. `psdb::internal::wire::methods` lists them.
+//! The routes, each with the method of gRPC that answers it.
+//! `psdb::internal::wire::methods` lists them.
 //!
 //! A name in a path fills the field with that name, also inside the request's `query` or
 //! `pipeline`. If the request has no such field, it fills the field `name`.

@@ -228,13 +228,12 @@ impl ReceiptPlan {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     //! Proves that a call is not applied again if release 0.1.2 has stored its receipt.
 
     use std::future::ready;
 
     use super::*;
-    use crate::Cluster;
     use crate::client::write::once::{LongChange, NUMBER};
 
     /// Leaves the receipt that release 0.1.2 has for the call of `notes`, under `name`.
@@ -245,13 +244,12 @@ mod tests {
         stored.await.expect("commits");
     }
 
-    #[tokio::test]
-    async fn a_key_from_before_the_upgrade_is_refused_as_unknown() {
-        let cluster = Cluster::memory().await.expect("starts");
-        cluster.client().create_database("notes").await.expect("creates");
+    /// The tests of `cluster` call this, because this layer cannot start one.
+    pub(crate) async fn check_keys_from_before_the_upgrade(client: Client) {
+        client.create_database("notes").await.expect("creates");
         let with_key = |name, is_retry| {
             let key = NamedRequest::new(name, is_retry).expect("is valid");
-            let notes = cluster.client().named(key).database("notes");
+            let notes = client.named(key).database("notes");
             (notes.named().expect("has a key"), notes)
         };
         let insert = |notes: Database, _| async move { notes.insert_json("{}").await.map(drop) };
@@ -269,7 +267,7 @@ mod tests {
 
         let (key, notes) = with_key("long", false);
         store_receipt(&notes, key.part_by_name("notes", NUMBER)).await;
-        let plain = cluster.client().database("notes");
+        let plain = client.database("notes");
         let change = Box::pin(async { plain.insert_json("{}").await.map(drop) });
         let again = notes.once(LongChange::DropExpiry, change).await;
         assert_eq!(again.map_err(|error| error.outcome()), Err(Outcome::Unknown));

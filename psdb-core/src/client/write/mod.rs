@@ -13,7 +13,7 @@
 //!
 //! **See also:** `route::shard_write` has the retry loop.
 
-mod atomic;
+pub(super) mod atomic;
 pub(super) mod change;
 pub(super) mod claim;
 pub(super) mod commits;

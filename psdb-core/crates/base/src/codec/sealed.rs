@@ -38,7 +38,7 @@ impl PageKey {
     ///
     /// ```
     /// # use psdb_core_base as psdb_core;
-    /// use psdb_core::internal::codec::PageKey;
+    /// use psdb_core::codec::PageKey;
     ///
     /// let key = PageKey::new(*b"sixteen secrets!");
     /// let text = key.seal(b"after 41");

@@ -114,7 +114,7 @@ const TRACE_END: usize = 40;
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// use psdb_core::internal::env::{Disk, OpenMode};
+/// use psdb_core::env::{Disk, OpenMode};
 /// use psdb_core::env::Env;
 /// use std::path::Path;
 ///

@@ -30,7 +30,7 @@ thread_local! {
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// use psdb_core::internal::env::random::{ThreadRandom, seed_thread};
+/// use psdb_core::env::random::{ThreadRandom, seed_thread};
 /// use rand::RngCore;
 ///
 /// seed_thread(7);

@@ -111,7 +111,7 @@ impl NodeId {
     ///
     /// ```
     /// # use psdb_core_base as psdb_core;
-    /// use psdb_core::internal::types::NodeId;
+    /// use psdb_core::types::NodeId;
     /// assert_eq!(NodeId::from_name("worker-1"), NodeId::from_name("worker-1"));
     /// assert_ne!(NodeId::from_name("worker-1"), NodeId::from_name("worker-2"));
     /// ```

@@ -112,8 +112,8 @@ impl Default for Limits {
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// assert!(psdb_core::internal::types::validate_database_name("users-2").is_ok());
-/// assert!(psdb_core::internal::types::validate_database_name("../users").is_err());
+/// assert!(psdb_core::types::validate_database_name("users-2").is_ok());
+/// assert!(psdb_core::types::validate_database_name("../users").is_err());
 /// ```
 pub fn validate_database_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {
@@ -141,8 +141,8 @@ pub fn validate_database_name(name: &str) -> Result<()> {
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// assert!(psdb_core::internal::types::validate_lock_name("jobs/nightly:report.pdf").is_ok());
-/// assert!(psdb_core::internal::types::validate_lock_name("two words").is_err());
+/// assert!(psdb_core::types::validate_lock_name("jobs/nightly:report.pdf").is_ok());
+/// assert!(psdb_core::types::validate_lock_name("two words").is_err());
 /// ```
 pub fn validate_lock_name(name: &str) -> Result<()> {
     let refuse = |reason: String| {

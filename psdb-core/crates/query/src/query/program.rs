@@ -41,8 +41,8 @@ const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
 ///
 /// ```
 /// # use psdb_core_query as psdb_core;
-/// use psdb_core::internal::codec::EncodedDocument;
-/// use psdb_core::internal::query::Program;
+/// use psdb_core::codec::EncodedDocument;
+/// use psdb_core::query::Program;
 /// use psdb_core::{Limits, Value};
 ///
 /// let program = Program::compile("lambda d: d['age'] + 1")?;

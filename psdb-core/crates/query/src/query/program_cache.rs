@@ -37,7 +37,7 @@ type Generation = SortedMap<Vec<u8>, Arc<Template>>;
 ///
 /// ```
 /// # use psdb_core_query as psdb_core;
-/// use psdb_core::internal::query::Programs;
+/// use psdb_core::query::Programs;
 ///
 /// let programs = Programs::default();
 /// let text = "lambda d: d['age'] > 30";

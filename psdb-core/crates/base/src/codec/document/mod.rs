@@ -43,7 +43,7 @@ pub use size::too_large_to_store;
 /// ```
 /// # use psdb_core_base as psdb_core;
 /// use psdb_core::Limits;
-/// use psdb_core::internal::codec::{EncodedDocument, ValueRef};
+/// use psdb_core::codec::{EncodedDocument, ValueRef};
 ///
 /// let ada = EncodedDocument::from_json(br#"{"name": "Ada", "age": 36}"#, &Limits::DEFAULT)?;
 /// assert_eq!(ada.get("age"), Some(ValueRef::Int(36)));

@@ -58,7 +58,7 @@ use file::SimFile;
 ///
 /// ```
 /// # use psdb_core_base as psdb_core;
-/// use psdb_core::internal::env::{Disk, File, OpenMode};
+/// use psdb_core::env::{Disk, File, OpenMode};
 /// use psdb_core::env::SimDisk;
 /// use std::path::Path;
 ///

@@ -45,9 +45,9 @@ impl Store {
     /// use std::path::Path;
     /// use std::sync::Arc;
     ///
-    /// use psdb_core::internal::env::Disk;
+    /// use psdb_core::env::Disk;
     /// use psdb_core::env::SimDisk;
-    /// use psdb_core::internal::storage::{PageCache, Store};
+    /// use psdb_core::storage::{PageCache, Store};
     ///
     /// let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
     /// let (path, part) = (Path::new("/films"), Path::new("/films.part"));
@@ -57,7 +57,7 @@ impl Store {
     /// assert!(!disk.exists(path));
     /// draft.publish()?;
     /// assert!(disk.exists(path));
-    /// # Ok::<(), psdb_core::internal::storage::StorageError>(())
+    /// # Ok::<(), psdb_core::storage::StorageError>(())
     /// ```
     pub fn draft(
         disk: &Arc<dyn Disk>,

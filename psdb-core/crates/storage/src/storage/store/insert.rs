@@ -147,7 +147,7 @@ impl Store {
     /// ```
     /// # use psdb_core_storage as psdb_core;
     /// use psdb_core::env::SimDisk;
-    /// use psdb_core::internal::storage::{PageCache, Store};
+    /// use psdb_core::storage::{PageCache, Store};
     /// use std::path::Path;
     ///
     /// let disk = SimDisk::new();
@@ -156,7 +156,7 @@ impl Store {
     /// let films: [(&[u8], &[u8]); 2] = [(b"1977", b"Eraserhead"), (b"1982", b"Blade Runner")];
     /// assert_eq!(store.insert_all(b"by year", &films)?, 1, "there was an entry for 1982");
     /// assert_eq!(store.get(b"by year", b"1982")?.as_deref(), Some(&b"Blade Runner"[..]));
-    /// # Ok::<(), psdb_core::internal::storage::StorageError>(())
+    /// # Ok::<(), psdb_core::storage::StorageError>(())
     /// ```
     pub fn insert_all(&mut self, tree: &[u8], entries: &[Entry<'_>]) -> Result<u64, StorageError> {
         for (key, value) in entries {

@@ -138,7 +138,7 @@ pub struct StoreStats {
 /// ```
 /// # use psdb_core_storage as psdb_core;
 /// use psdb_core::env::SimDisk;
-/// use psdb_core::internal::storage::{PageCache, Store};
+/// use psdb_core::storage::{PageCache, Store};
 /// use std::path::Path;
 ///
 /// let disk = SimDisk::new();
@@ -156,7 +156,7 @@ pub struct StoreStats {
 /// let (store, opened) = Store::open(&disk, Path::new("/films"), PageCache::new(1 << 20))?;
 /// assert_eq!(&opened.note[..], b"as of entry 3");
 /// assert_eq!(store.entries(b"by year"), 1, "later changes are only in the owner's log");
-/// # Ok::<(), psdb_core::internal::storage::StorageError>(())
+/// # Ok::<(), psdb_core::storage::StorageError>(())
 /// ```
 pub struct Store {
     shared: Arc<Shared>,

@@ -170,11 +170,11 @@ pub struct WalReport {
 /// # use psdb_core_storage as psdb_core;
 /// use bytes::Bytes;
 /// use psdb_core::env::Env;
-/// use psdb_core::internal::storage::wal::{Record, Wal, WalOptions};
+/// use psdb_core::storage::wal::{Record, Wal, WalOptions};
 /// use std::path::Path;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), psdb_core::internal::storage::StorageError> {
+/// # async fn main() -> Result<(), psdb_core::storage::StorageError> {
 /// let env = Env::memory();
 /// let (wal, _) = Wal::open(&env, Path::new("/wal"), WalOptions::default()).await?;
 /// let payload = Bytes::from_static(b"hello");
