@@ -409,9 +409,8 @@ impl Transaction {
                     Error::DatabaseGone { database } if !database.is_hidden() => {
                         "one of its databases was deleted"
                     }
-                    Error::DatabaseGone { .. } => REDEFINED,
+                    Error::DatabaseGone { .. } | Error::Unclaimed => REDEFINED,
                     Error::Resharded => "one of its databases was resharded",
-                    Error::Unclaimed => REDEFINED,
                     _ => return None,
                 };
                 let names: Vec<String> = self.0.state.lock().routes.keys().cloned().collect();
