@@ -39,11 +39,11 @@ impl Kind {
 /// An engine that has all documents.
 pub struct Engine {
     pub kind: Kind,
-    state: State,
+    state: EngineConnection,
     folder: TempDir,
 }
 
-enum State {
+enum EngineConnection {
     Closed,
     Psdb(Embedded),
     Sqlite(Sqlite),
@@ -57,28 +57,28 @@ impl Engine {
             Kind::Psdb => Embedded::load(folder.path(), people).await.expect("PSDB loads"),
             Kind::Sqlite => Sqlite::load(folder.path(), people).expect("SQLite loads"),
         }
-        Engine { kind, state: State::Closed, folder }
+        Engine { kind, state: EngineConnection::Closed, folder }
     }
 
     /// Opens the database, and fills its cache with a scan that finds nothing.
     pub async fn open(&mut self) {
         let folder = self.folder.path();
         self.state = match self.kind {
-            Kind::Psdb => State::Psdb(Embedded::open(folder).await.expect("PSDB opens")),
-            Kind::Sqlite => State::Sqlite(Sqlite::open(folder).expect("SQLite opens")),
+            Kind::Psdb => EngineConnection::Psdb(Embedded::open(folder).await.expect("PSDB opens")),
+            Kind::Sqlite => EngineConnection::Sqlite(Sqlite::open(folder).expect("SQLite opens")),
         };
         self.ask(&Call::Scan { ending: "?".to_owned() }).await;
     }
 
     pub fn is_open(&self) -> bool {
-        !matches!(self.state, State::Closed)
+        !matches!(self.state, EngineConnection::Closed)
     }
 
     pub async fn close(self) {
         match self.state {
-            State::Closed => {}
-            State::Psdb(embedded) => embedded.close().await.expect("PSDB closes"),
-            State::Sqlite(sqlite) => sqlite.close().expect("SQLite closes"),
+            EngineConnection::Closed => {}
+            EngineConnection::Psdb(embedded) => embedded.close().await.expect("PSDB closes"),
+            EngineConnection::Sqlite(sqlite) => sqlite.close().expect("SQLite closes"),
         }
     }
 
@@ -86,12 +86,12 @@ impl Engine {
     pub async fn ask(&self, call: &Call) -> Answer {
         let folder = self.folder.path();
         match (&self.state, self.kind) {
-            (State::Psdb(embedded), _) => embedded.ask(call).await.expect("PSDB answers"),
-            (State::Sqlite(sqlite), _) => sqlite.ask(call).expect("SQLite answers"),
-            (State::Closed, Kind::Psdb) => {
+            (EngineConnection::Psdb(embedded), _) => embedded.ask(call).await.expect("PSDB answers"),
+            (EngineConnection::Sqlite(sqlite), _) => sqlite.ask(call).expect("SQLite answers"),
+            (EngineConnection::Closed, Kind::Psdb) => {
                 Box::pin(Embedded::open_and_ask(folder, call)).await.expect("PSDB answers")
             }
-            (State::Closed, Kind::Sqlite) => {
+            (EngineConnection::Closed, Kind::Sqlite) => {
                 Sqlite::open_and_ask(folder, call).expect("SQLite answers")
             }
         }

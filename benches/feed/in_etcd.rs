@@ -14,7 +14,7 @@ use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::item::Item;
-use crate::source::{Caller, Events, Source};
+use crate::source::{Caller, Events, FeedCluster};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const MEMBERS: usize = 3;
@@ -35,7 +35,7 @@ impl InEtcd {
     }
 }
 
-impl Source for InEtcd {
+impl FeedCluster for InEtcd {
     fn position(&self) -> BoxFuture<'_, String> {
         Box::pin(async { self.member(0).await.open(FROM_NOW).await.0.revision.to_string() })
     }

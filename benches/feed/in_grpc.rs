@@ -13,11 +13,11 @@ use tonic::transport::Channel;
 
 use crate::in_psdb::InPsdb;
 use crate::item::{DATABASE, Item};
-use crate::source::{Caller, Events, Source};
+use crate::source::{Caller, Events, FeedCluster};
 
 pub struct InGrpc(pub InPsdb);
 
-impl Source for InGrpc {
+impl FeedCluster for InGrpc {
     fn position(&self) -> BoxFuture<'_, String> {
         self.0.position()
     }

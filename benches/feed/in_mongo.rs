@@ -11,7 +11,7 @@ use psdb_benches::Mongo;
 use serde::Deserialize;
 
 use crate::item::{DATABASE, Item};
-use crate::source::{Caller, Events, Source};
+use crate::source::{Caller, Events, FeedCluster};
 
 /// A stream occupies a connection while it waits, so the default pool of ten would stall readers.
 const CONNECTIONS: usize = 200;
@@ -26,7 +26,7 @@ impl InMongo {
     }
 }
 
-impl Source for InMongo {
+impl FeedCluster for InMongo {
     fn position(&self) -> BoxFuture<'_, String> {
         Box::pin(async {
             let changes = items(&self.0.client).watch().await.expect("a reader");

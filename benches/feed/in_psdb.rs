@@ -11,7 +11,7 @@ use psdb::client::Retention;
 use psdb_benches::Servers;
 
 use crate::item::{DATABASE, Item};
-use crate::source::{Caller, Events, Source};
+use crate::source::{Caller, Events, FeedCluster};
 
 /// The default of `psdb-server`.
 pub const SHARDS: u32 = 16;
@@ -29,7 +29,7 @@ impl InPsdb {
     }
 }
 
-impl Source for InPsdb {
+impl FeedCluster for InPsdb {
     fn position(&self) -> BoxFuture<'_, String> {
         Box::pin(async {
             let feed = self.servers.client.database(DATABASE).watch().await.expect("a reader");

@@ -9,7 +9,7 @@ use futures_util::future::{join_all, try_join_all};
 use psdb_benches::TIMEOUT;
 
 use crate::item::{Item, new_numbers};
-use crate::source::{Caller, Events, Source};
+use crate::source::{Caller, Events, FeedCluster};
 use crate::turns::Cost;
 
 const WRITERS: usize = 64;
@@ -45,7 +45,7 @@ pub struct Delay {
 
 /// An engine that is prepared for the rounds of one row.
 pub struct Reading<'a> {
-    source: &'a dyn Source,
+    source: &'a dyn FeedCluster,
     row: Row,
     writer: Arc<dyn Caller>,
     readers: Vec<Arc<dyn Caller>>,
@@ -60,7 +60,7 @@ struct Write {
 }
 
 impl<'a> Reading<'a> {
-    pub async fn prepare(source: &'a dyn Source, row: Row) -> Reading<'a> {
+    pub async fn prepare(source: &'a dyn FeedCluster, row: Row) -> Reading<'a> {
         let writer = source.connect(0).await;
         let mut clients = Vec::new();
         for number in 0..row.clients {

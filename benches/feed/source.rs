@@ -17,7 +17,7 @@ use crate::item::Item;
 pub type Events = BoxStream<'static, Item>;
 
 /// A cluster that runs.
-pub trait Source: Send + Sync {
+pub trait FeedCluster: Send + Sync {
     /// The present end of the feed, in a form that only this engine reads.
     fn position(&self) -> BoxFuture<'_, String>;
 
@@ -72,7 +72,7 @@ impl Kind {
     }
 
     /// `server` is the program `psdb-server`.
-    pub async fn start(self, server: &Path) -> Box<dyn Source> {
+    pub async fn start(self, server: &Path) -> Box<dyn FeedCluster> {
         match self {
             Kind::Psdb => Box::new(InPsdb::start(server).await),
             Kind::Grpc => Box::new(InGrpc(InPsdb::start(server).await)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use psdb_core::internal::codec::{EncodedDocument, ValueRef};
-use psdb_core::internal::query::{Direction, Documents, Ids, LookAtEntry, Source, SourceIndex};
+use psdb_core::internal::query::{Direction, Documents, Ids, LookAtEntry, QuerySource, SourceIndex};
 use psdb_core::{DocumentId, IndexName, Limits, Result};
 
 const ROLES: [&str; 8] = ["Dev", "Ops", "Sales", "Legal", "Design", "Support", "Lead", "Intern"];
@@ -68,7 +68,7 @@ impl Table {
     }
 }
 
-impl Source for Table {
+impl QuerySource for Table {
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a> {
         assert!(after.is_none(), "the benchmark reads no pages");
         Box::new(self.0.iter().map(|document| Ok(document.clone())))

@@ -28,10 +28,10 @@ pub struct Psdb {
     runtime: Runtime,
     wal: Wal,
     next_index: Mutex<u64>,
-    state: Arc<State>,
+    state: Arc<BenchedStore>,
 }
 
-struct State {
+struct BenchedStore {
     store: Mutex<Store>,
     applied: AtomicU64,
     log_bytes: AtomicU64,
@@ -71,7 +71,7 @@ impl Psdb {
             }
         }
 
-        let state = State {
+        let state = BenchedStore {
             store: Mutex::new(store),
             applied: AtomicU64::new(applied),
             log_bytes: AtomicU64::new(0),
@@ -115,7 +115,7 @@ impl Psdb {
     }
 }
 
-impl State {
+impl BenchedStore {
     /// Applies an entry. The log calls this in its order.
     fn apply(self: Arc<Self>, index: u64, payload: &Bytes, wal: Wal) {
         apply(&mut self.store.lock().expect("no panics"), payload);

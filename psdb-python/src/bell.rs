@@ -20,9 +20,9 @@ use crate::process::{Local, Process};
 
 /// The calls of one event loop, by the numbers that Python gives them.
 #[pyclass(frozen, module = "psdb._native")]
-pub(crate) struct Bell(Local<Arc<Shared>>);
+pub(crate) struct Bell(Local<Arc<BellCore>>);
 
-struct Shared {
+struct BellCore {
     reader: Socket,
     writer: Socket,
     running: Mutex<HashMap<u64, AbortHandle>>,
@@ -36,7 +36,8 @@ impl Bell {
         let (reader, writer) = socket_pair()?;
         reader.set_nonblocking(true)?;
         writer.set_nonblocking(true)?;
-        let shared = Shared { reader, writer, running: Mutex::default(), ended: Mutex::default() };
+        let shared =
+            BellCore { reader, writer, running: Mutex::default(), ended: Mutex::default() };
         Ok(Bell(Process::current(py)?.local(Arc::new(shared))))
     }
 
@@ -83,12 +84,12 @@ impl Bell {
 }
 
 impl Bell {
-    fn shared(&self, py: Python<'_>) -> PyResult<&Arc<Shared>> {
+    fn shared(&self, py: Python<'_>) -> PyResult<&Arc<BellCore>> {
         Ok(self.0.get(py, "this event loop")?.1)
     }
 }
 
-impl Shared {
+impl BellCore {
     fn ring(&self, number: u64, answer: Answer) {
         let mut ended = self.ended.lock();
         ended.push((number, answer));

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::input::{Id, Json, Plain, Vector};
 use crate::process::Process;
 use crate::reply::{Reply, data};
-use crate::rows::{Rows, Source};
+use crate::rows::{Rows, RowsOrigin};
 use crate::search::{self, Scored};
 use crate::specs::{Query, Steps, Text, Write};
 
@@ -187,7 +187,7 @@ impl Documents {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
         let work = async move {
             let (it, spec) = steps.on(it);
-            Rows::first(process, client, Source::Query(it.pipeline(spec).await?.into())).await
+            Rows::first(process, client, RowsOrigin::Query(it.pipeline(spec).await?.into())).await
         };
         Ok(Call::new(process, work))
     }
@@ -261,7 +261,7 @@ async fn found(
     documents: operations::Documents,
     spec: QuerySpec,
 ) -> Answer {
-    Rows::first(process, client, Source::Query(documents.find(spec).await?.into())).await
+    Rows::first(process, client, RowsOrigin::Query(documents.find(spec).await?.into())).await
 }
 
 /// The ids of inserted documents, or the first error with the result of each document.

@@ -31,10 +31,10 @@ use crate::rows::{BATCH_BYTES, BATCH_ROWS, event_bytes};
 pub(crate) struct FeedReader {
     /// Keeps the connection open.
     _client: Client,
-    shared: Local<Arc<Shared>>,
+    shared: Local<Arc<FeedReaderCore>>,
 }
 
-struct Shared {
+struct FeedReaderCore {
     /// `None` after `close`.
     feed: tokio::sync::Mutex<Option<Feed>>,
     queue: Mutex<Queue>,
@@ -124,7 +124,7 @@ impl FeedReader {
         client_closed: watch::Receiver<bool>,
         feed: Feed,
     ) -> FeedReader {
-        let shared = Shared {
+        let shared = FeedReaderCore {
             queue: Mutex::new(Queue { token: feed.token(), ..Queue::default() }),
             feed: Some(feed).into(),
             closed: watch::Sender::default(),
@@ -133,12 +133,12 @@ impl FeedReader {
         FeedReader { _client: client, shared: process.local(Arc::new(shared)) }
     }
 
-    fn shared(&self, py: Python<'_>) -> PyResult<&Shared> {
+    fn shared(&self, py: Python<'_>) -> PyResult<&FeedReaderCore> {
         Ok(self.shared.get(py, "this feed")?.1)
     }
 }
 
-impl Shared {
+impl FeedReaderCore {
     /// Waits for one batch, and adds those that need no waiting.
     async fn fill(&self) {
         let mut feed = self.feed.lock().await;

@@ -12,7 +12,7 @@ use crate::failure::refused;
 use crate::feed_reader::FeedReader;
 use crate::input::{Id, Seconds};
 use crate::reply::{Reply, data};
-use crate::rows::{Rows, Source};
+use crate::rows::{Rows, RowsOrigin};
 use crate::specs::Text;
 
 #[pyclass(frozen, module = "psdb._native")]
@@ -99,7 +99,7 @@ impl Feeds {
         let client = self.client.clone();
         let (process, _) = client.opened(py)?;
         self.call(py, async move |database, _| {
-            Rows::first(process, client, Source::History(database.history(&id.0).await?)).await
+            Rows::first(process, client, RowsOrigin::History(database.history(&id.0).await?)).await
         })
     }
 

@@ -25,13 +25,13 @@ pub(crate) struct Rows {
     rest: Local<Arc<Mutex<Rest>>>,
 }
 
-pub(crate) enum Source {
+pub(crate) enum RowsOrigin {
     Query(Box<operations::Rows>),
     History(History),
 }
 
 struct Rest {
-    rows: Source,
+    rows: RowsOrigin,
     /// It came after the results of the last batch.
     error: Option<Error>,
 }
@@ -54,7 +54,7 @@ impl Rows {
 
 impl Rows {
     /// As `fetch`, with the `Rows` of the further results or `None` in second place.
-    pub(crate) async fn first(process: Process, client: Client, rows: Source) -> Answer {
+    pub(crate) async fn first(process: Process, client: Client, rows: RowsOrigin) -> Answer {
         let mut rest = Rest { rows, error: None };
         let (batch, has_more) = rest.batch().await?;
         let (skipped, notes) = rest.rows.remarks();
@@ -93,18 +93,18 @@ impl Rest {
     }
 }
 
-impl Source {
+impl RowsOrigin {
     /// Returns the next result with its size in bytes.
     async fn next(&mut self) -> psdb::Result<Option<(Reply, usize)>> {
         Ok(match self {
-            Source::Query(rows) => rows.next().await?.map(|row| {
+            RowsOrigin::Query(rows) => rows.next().await?.map(|row| {
                 let bytes = match &row {
                     Row::Document(document) => document.encoded().bytes().len(),
                     Row::Value(value) => size_bytes(value),
                 };
                 (row.into(), bytes)
             }),
-            Source::History(history) => history.next().await.transpose()?.map(|event| {
+            RowsOrigin::History(history) => history.next().await.transpose()?.map(|event| {
                 let bytes = event_bytes(&event);
                 (event.into(), bytes)
             }),
@@ -114,11 +114,11 @@ impl Source {
     /// The skipped documents, and the notes.
     fn remarks(&self) -> (Reply, Reply) {
         match self {
-            Source::Query(rows) => {
+            RowsOrigin::Query(rows) => {
                 let notes = rows.notes().iter().map(|note| note.as_str().into());
                 (rows.skipped().into(), Reply::List(notes.collect()))
             }
-            Source::History(_) => (Reply::NONE, Reply::List(Vec::new())),
+            RowsOrigin::History(_) => (Reply::NONE, Reply::List(Vec::new())),
         }
     }
 }

@@ -45,11 +45,11 @@ pub struct NodeEntry {
 /// The nodes that one node or client knows.
 #[derive(Debug, Default)]
 pub struct AddressBook {
-    state: Mutex<State, rank::AddressBook>,
+    state: Mutex<AddressBookState, rank::AddressBook>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct AddressBookState {
     /// The nodes that claim each peer address. The first one counts.
     nodes: BTreeMap<Address, Vec<NodeEntry>>,
     masters: BTreeSet<Address>,
@@ -59,7 +59,7 @@ struct State {
     removed: BTreeSet<Address>,
 }
 
-impl State {
+impl AddressBookState {
     fn add(&mut self, entry: NodeEntry) {
         let is_master = matches!(entry.role, NodeRole::Master | NodeRole::Both);
         if is_master && !self.removed.contains(&entry.peer) {

@@ -44,9 +44,9 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// An open connection. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Connection(Arc<Shared>);
+pub(crate) struct Connection(Arc<ConnectionCore>);
 
-struct Shared {
+struct ConnectionCore {
     env: Env,
     client: TransportServiceClient<Channel>,
     token: LoginToken,
@@ -120,7 +120,7 @@ async fn open(
     let reader = env.spawn(read(incoming, pending.clone()));
 
     let connection =
-        Connection(Arc::new(Shared { env: env.clone(), client, token, queue, pending }));
+        Connection(Arc::new(ConnectionCore { env: env.clone(), client, token, queue, pending }));
     Ok((connection, hello, reader))
 }
 

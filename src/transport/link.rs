@@ -34,7 +34,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
-enum State {
+enum LinkPhase {
     Idle,
     Dialing,
     Open(Connection),
@@ -45,7 +45,7 @@ enum State {
 pub(super) struct Link {
     env: Env,
     wanted: Arc<Notify>,
-    state: watch::Receiver<State>,
+    state: watch::Receiver<LinkPhase>,
     _driver: Task<()>,
 }
 
@@ -58,7 +58,7 @@ struct Driver {
     /// The peer address of the node that must answer; empty for any node.
     expected: String,
     wanted: Arc<Notify>,
-    state: watch::Sender<State>,
+    state: watch::Sender<LinkPhase>,
 }
 
 impl Link {
@@ -71,7 +71,7 @@ impl Link {
         expected: &str,
     ) -> Link {
         let wanted = Arc::new(Notify::new());
-        let (sender, state) = watch::channel(State::Idle);
+        let (sender, state) = watch::channel(LinkPhase::Idle);
         let driver = Driver {
             env: env.clone(),
             own: own.clone(),
@@ -93,7 +93,7 @@ impl Link {
         // A link that is in use connects again as soon as it has lost its connection.
         self.wanted.notify_one();
         let state = self.state.borrow().clone();
-        if let State::Open(connection) = state {
+        if let LinkPhase::Open(connection) = state {
             return connection.call(to, message).await;
         }
         Box::pin(self.connect_and_call(to, message)).await
@@ -125,7 +125,7 @@ impl Link {
     /// Connects, and waits until that connection has ended.
     pub(super) async fn until_closed(&self) {
         let mut state = self.state.clone();
-        while !matches!(*state.borrow_and_update(), State::Open(_)) {
+        while !matches!(*state.borrow_and_update(), LinkPhase::Open(_)) {
             self.wanted.notify_one();
             if state.changed().await.is_err() {
                 return std::future::pending().await;
@@ -141,11 +141,11 @@ impl Link {
         self.wanted.notify_one();
         loop {
             match &*state.borrow_and_update() {
-                State::Open(connection) => return Ok(connection.clone()),
-                State::Failed(reason) => return Err(reason.clone()),
+                LinkPhase::Open(connection) => return Ok(connection.clone()),
+                LinkPhase::Failed(reason) => return Err(reason.clone()),
                 // This caller may have missed the result of an attempt.
-                State::Idle => self.wanted.notify_one(),
-                State::Dialing => {}
+                LinkPhase::Idle => self.wanted.notify_one(),
+                LinkPhase::Dialing => {}
             }
             if state.changed().await.is_err() {
                 return Err(DialFailure::from("the process is stopping".to_owned()));
@@ -159,7 +159,7 @@ impl Driver {
         let mut failures = 0_u32;
         loop {
             self.wanted.notified().await;
-            self.state.send_replace(State::Dialing);
+            self.state.send_replace(LinkPhase::Dialing);
             let dialled = connection::dial(
                 &self.env,
                 &*self.own,
@@ -171,10 +171,10 @@ impl Driver {
                 Ok((connection, hello, reader)) => {
                     failures = 0;
                     self.own.met(&hello);
-                    self.state.send_replace(State::Open(connection));
+                    self.state.send_replace(LinkPhase::Open(connection));
                     let why = reader.await.unwrap_or_else(|stopped| stopped.to_string());
                     tracing::debug!(address = %self.address, why, "a connection has ended");
-                    self.state.send_replace(State::Idle);
+                    self.state.send_replace(LinkPhase::Idle);
                     self.env.sleep(FIRST_PAUSE).await;
                 }
                 Err(mut failure) => {
@@ -183,12 +183,12 @@ impl Driver {
                         failure.refusal = None;
                     }
                     tracing::debug!(address = %self.address, %failure, "could not connect");
-                    self.state.send_replace(State::Failed(failure));
+                    self.state.send_replace(LinkPhase::Failed(failure));
                     let pause = (FIRST_PAUSE * 2_u32.pow(failures.min(10))).min(LONGEST_PAUSE);
                     failures = failures.saturating_add(1);
                     self.env.sleep(pause.mul_f64(0.5 + self.env.random_unit() / 2.0)).await;
                     // The next caller may come much later, when the node runs again.
-                    self.state.send_replace(State::Idle);
+                    self.state.send_replace(LinkPhase::Idle);
                 }
             }
         }

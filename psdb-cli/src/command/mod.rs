@@ -283,7 +283,7 @@ pub(crate) struct Search {
 /// The steps after `from`, and where their results go.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pipeline {
-    pub(crate) source: Source,
+    pub(crate) source: PipelineOrigin,
     pub(crate) spec: PipelineSpec,
     /// The texts of all its lambdas, in their order.
     pub(crate) lambdas: Vec<String>,
@@ -302,7 +302,7 @@ pub(crate) struct SourceFile {
 
 /// The database that a pipeline reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
+pub(crate) struct PipelineOrigin {
     pub(crate) database: String,
     /// The texts of the lambdas that get its documents as they are stored.
     pub(crate) lambdas: Vec<String>,

@@ -3,7 +3,8 @@
 use psdb::operations::{Edit, Effect, Operation};
 
 use super::{
-    Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Migrate, Reshard, Source, User,
+    Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Migrate, PipelineOrigin, Reshard,
+    User,
 };
 
 impl Command {
@@ -115,7 +116,7 @@ impl Command {
     }
 
     /// The database that the command reads instead of the current one.
-    pub(crate) fn source(&self) -> Option<&Source> {
+    pub(crate) fn source(&self) -> Option<&PipelineOrigin> {
         match self {
             Command::Pipeline(pipeline) | Command::ExplainPipeline { pipeline, .. } => {
                 Some(&pipeline.source)

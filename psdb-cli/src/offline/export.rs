@@ -62,7 +62,7 @@ pub(super) fn export(
              .ndjson or .json",
         ));
     }
-    let mut source = Source::open(env, directory)?;
+    let mut source = ExportedDirectory::open(env, directory)?;
     let database = source.choose(output, database)?;
 
     let mut terminal = crate::output::terminal_at(file);
@@ -106,7 +106,7 @@ pub(super) fn export(
 }
 
 /// A data directory. Its shards can be read once.
-struct Source {
+struct ExportedDirectory {
     offline: Offline,
     /// The databases that have a name in this directory.
     names: BTreeMap<String, DatabaseId>,
@@ -144,8 +144,8 @@ enum Found {
 /// Gets a shard, and the transactions that it has prepared.
 type Visit<'a> = dyn FnMut(&Salvaged<Shard>, Vec<PreparedWrites>) -> Result<(), Failure> + 'a;
 
-impl Source {
-    fn open(env: &Env, directory: &Path) -> Result<Source, Failure> {
+impl ExportedDirectory {
+    fn open(env: &Env, directory: &Path) -> Result<ExportedDirectory, Failure> {
         let offline = open(env, directory)?;
         let mut damages = Vec::new();
         let log = read_log(&offline, &mut damages)?.map(|(_, streams)| streams);
@@ -171,7 +171,7 @@ impl Source {
         let records = metadata.iter().flat_map(Metadata::databases);
         let names = records.map(|record| (record.info.name.clone(), record.info.id)).collect();
 
-        Ok(Source {
+        Ok(ExportedDirectory {
             offline,
             names,
             contents: DirectoryContents::default(),

@@ -28,7 +28,7 @@ use super::scanner::is_lambda;
 use super::tokens::Tokens;
 use super::words::{ExpectedToken, PipelineToken, Words};
 use super::{Parsed, Parser, check_path, number, once, spellings};
-use crate::command::{Export, Pipeline, Source, SourceFile};
+use crate::command::{Export, Pipeline, PipelineOrigin, SourceFile};
 
 const STEPS: [&str; 17] = [
     "where", "select", "set", "unnest", "join", "left", "semi", "anti", "group", "window", "sort",
@@ -133,7 +133,7 @@ impl<'a> Reader<'a> {
 
         let lambdas = std::mem::take(&mut self.lambdas);
         let of_documents = lambdas[..self.of_documents.unwrap_or(lambdas.len())].to_vec();
-        let source = Source { database, lambdas: of_documents };
+        let source = PipelineOrigin { database, lambdas: of_documents };
         Ok(Pipeline { source, spec, lambdas, files: std::mem::take(&mut self.files), to })
     }
 

@@ -48,7 +48,7 @@ use psdb::Client;
 use psdb::operations::{Documents, Reading};
 use psdb::query::Parameters;
 
-use crate::command::{Command, Source};
+use crate::command::{Command, PipelineOrigin};
 use crate::connection::ShellConnection;
 use crate::failure::Failure;
 use crate::output::simple::paragraphs;
@@ -81,7 +81,7 @@ pub(crate) struct Runner {
     /// The lambdas of the command that runs, for its errors and notes.
     lambdas: Vec<String>,
     /// What the last command reads, if it is a pipeline.
-    source: Option<Source>,
+    source: Option<PipelineOrigin>,
     /// Which state the command that runs reads.
     reading: Reading,
     /// Whether the user knows that the data directory does not exist.

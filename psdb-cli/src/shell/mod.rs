@@ -22,7 +22,7 @@ use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
 
-use crate::command::Source;
+use crate::command::PipelineOrigin;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::controls::printable;
@@ -182,7 +182,7 @@ impl<'a> Shell<'a> {
 
         let changes_databases = command.changes_databases();
         self.fields_are_old |= command.changes_documents();
-        if let Some(Source { database, .. }) = command.source() {
+        if let Some(PipelineOrigin { database, .. }) = command.source() {
             self.fields_are_old |= self.source.replace(database.clone()).as_ref() != Some(database);
         }
         let flow = or_interrupted(self.runner.run(command)).await?;

@@ -22,9 +22,9 @@ use crate::types::{DocumentId, Error, Result, validate_database_name};
 /// It never has a conflict, and writers do not wait for it. Its shards keep the old pages until it
 /// is dropped. If a node that keeps them restarts, reads fail with [`Error::CursorExpired`].
 #[derive(Clone)]
-pub struct Snapshot(Arc<Shared>);
+pub struct Snapshot(Arc<SnapshotCore>);
 
-struct Shared {
+struct SnapshotCore {
     client: Client,
     routes: SortedMap<String, Arc<Route>>,
     cluster_snapshot: Arc<ClusterSnapshot>,
@@ -97,7 +97,7 @@ impl Client {
                     Ok(cluster_snapshot) => {
                         let task = router.env().spawn(cluster_snapshot.keep_alive());
                         let client = self.in_scope(Scope::Plain);
-                        return Ok(Snapshot(Arc::new(Shared {
+                        return Ok(Snapshot(Arc::new(SnapshotCore {
                             client,
                             routes,
                             cluster_snapshot,

@@ -132,13 +132,13 @@ impl MasterOptions {
 /// [`Cluster`](crate::Cluster) starts masters for you. The example `by_hand` starts one itself, and
 /// binds it to a network as a `Handler`. Dropping a master stops its tasks.
 pub struct Master {
-    shared: Arc<Shared>,
+    shared: Arc<MasterBase>,
     /// The task that runs the master in the background.
     background_task: Mutex<Option<Task<()>>, rank::MasterLife>,
 }
 
 /// What a master has from its start on, before it is admitted.
-struct Shared {
+struct MasterBase {
     options: MasterOptions,
     env: Env,
     directory: Directory,
@@ -230,7 +230,7 @@ impl Master {
         let admission = Admission::open(&options, &env, &directory, &home, &transport).await?;
         let admission = Arc::new(admission);
         let (failure, _) = watch::channel(None);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(MasterBase {
             options,
             env: env.clone(),
             directory,
@@ -351,7 +351,7 @@ impl Handler for Master {
     }
 }
 
-impl Shared {
+impl MasterBase {
     /// Answers a request to the masters. Introductions and the question for its release are
     /// answered before this master is admitted, too.
     async fn master_message(&self, message: &Message) -> Bytes {
@@ -497,7 +497,7 @@ impl Shared {
 }
 
 /// Runs a master until it is stopped or cannot continue. Reports in `failure` why it cannot.
-async fn run_until_stopped(shared: Arc<Shared>) {
+async fn run_until_stopped(shared: Arc<MasterBase>) {
     let ended = tokio::select! {
         biased;
         failure = shared.admission.failed() => Some(failure),

@@ -53,7 +53,7 @@ pub(super) struct Mover {
     env: Env,
     shards: LeaderCaller,
     group: Group<Metadata>,
-    state: Mutex<State, rank::MoveState>,
+    state: Mutex<MoverState, rank::MoveState>,
     work: Mutex<Work, rank::MoveRound>,
 }
 
@@ -68,7 +68,7 @@ struct Work {
 
 /// What the groups have answered since this master leads.
 #[derive(Default)]
-struct State {
+struct MoverState {
     /// The placements that the groups have confirmed.
     confirmed: BTreeMap<ShardId, Placement>,
     /// For each moving shard, how many entries its new replica still lacks.
@@ -149,7 +149,7 @@ impl Mover {
     /// Forgets everything, since another master leads now.
     pub(super) fn step_down(&self) {
         *self.work.lock() = Work::default();
-        *self.state.lock() = State::default();
+        *self.state.lock() = MoverState::default();
     }
 
     /// How many entries the new replica of a moving shard still lacks, if its group has reported

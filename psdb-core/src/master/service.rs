@@ -245,7 +245,7 @@ impl Core {
             MasterRequest::ListProblems => {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
-            // Every master answers the first six itself (`Shared::master_message`), and workers
+            // Every master answers the first six itself (`MasterBase::master_message`), and workers
             // the next ones. No envelope has the last one.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease

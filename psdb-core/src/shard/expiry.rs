@@ -23,7 +23,7 @@ use crate::codec::entry::id_in;
 use crate::codec::key::{NUMBER, encode_constant};
 use crate::protocol::{Cause, IndexDefinition};
 use crate::query::time_field::{TimeUnit, time_at};
-use crate::query::{Direction, Source as _};
+use crate::query::{Direction, QuerySource as _};
 use crate::raft::{Position, StateError};
 use crate::storage::{self, Store};
 use crate::types::{

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! Command ──▶ Shard::apply ──▶ Response        ShardView::database(id) ──▶ DatabaseView
-//!               │ Open, Clear, Close, Commit,    an O(1) snapshot: a query's Source,
+//!               │ Open, Clear, Close, Commit,    an O(1) snapshot: a query's QuerySource,
 //!               ▼ SetIndexes, FillIndex          reads by id, sizes
 //!   in memory   databases: id ─▶ Database { indexes, totals }, closed ids
 //!   in trees    documents, one tree per database; entries, one tree per index

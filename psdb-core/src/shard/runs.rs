@@ -45,7 +45,7 @@ pub(super) fn tree_of(index_tree: &[u8]) -> Vec<u8> {
 
 /// Where an entry is. Equal entries come in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
+enum EntryHome {
     Index,
     Run(u32),
 }
@@ -54,7 +54,7 @@ enum Source {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Head {
     entry: Vec<u8>,
-    source: Source,
+    source: EntryHome,
     value: Vec<u8>,
 }
 
@@ -62,7 +62,7 @@ impl Head {
     /// Goes to the next entry, and returns whether there is one.
     fn advance(&mut self, rest: &mut Range) -> Result<bool, StorageError> {
         let found = rest.next_with(|key, value| {
-            let entry = if self.source == Source::Index { key } else { split(key).1 };
+            let entry = if self.source == EntryHome::Index { key } else { split(key).1 };
             entry.clone_into(&mut self.entry);
             value.clone_into(&mut self.value);
         })?;
@@ -84,10 +84,10 @@ pub(super) fn merge(
 ) -> Result<Option<Vec<u8>>, StorageError> {
     let mut heads = BinaryHeap::new();
     let mut rests = Vec::new();
-    for source in (REMOVED..=runs).map(Source::Run).chain([Source::Index]) {
+    for source in (REMOVED..=runs).map(EntryHome::Run).chain([EntryHome::Index]) {
         let mut rest = match source {
-            Source::Index => trees.range(index_tree, Excluded(after), Unbounded, Ascending),
-            Source::Run(run) => {
+            EntryHome::Index => trees.range(index_tree, Excluded(after), Unbounded, Ascending),
+            EntryHome::Run(run) => {
                 let (low, high) = (key(run, after), key(run + 1, b""));
                 trees.range(&tree_of(index_tree), Excluded(&low), Excluded(&high), Ascending)
             }
@@ -102,7 +102,7 @@ pub(super) fn merge(
     let mut last = Vec::new();
     while let Some(mut first) = heads.peek_mut() {
         let (head, rest) = &mut first.0;
-        let is_removed = head.source == Source::Run(REMOVED) || head.entry == last;
+        let is_removed = head.source == EntryHome::Run(REMOVED) || head.entry == last;
         std::mem::swap(&mut last, &mut head.entry);
         if !is_removed && !take(&last, &head.value) {
             return Ok(Some(last));

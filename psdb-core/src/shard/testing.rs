@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Command, DatabaseView, Response, Shard, ShardInspector, ShardView};
 use crate::env::{Disk, SimDisk};
-use crate::query::{Direction, Entry, Source as _};
+use crate::query::{Direction, Entry, QuerySource as _};
 use crate::raft::tree_stream;
 use crate::raft::{Inspector, Position, StateError, StateMachine};
 use crate::storage::{PageCache, Store};

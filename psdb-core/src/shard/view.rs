@@ -7,10 +7,10 @@
 //! A view of a database caches the trees that it has looked up, with their upper pages. Its clones
 //! share this cache, and the view of the shard keeps the first few for later reads.
 //!
-//! As a [`Source`] it returns documents in a leaf without copying them. Such a document keeps its
-//! page in memory, so a caller that keeps documents for long has to copy them. Documents are not
-//! validated again: each was validated before it was stored, and the checksum of a page is verified
-//! when the page is read.
+//! As a [`QuerySource`] it returns documents in a leaf without copying them. Such a document keeps
+//! its page in memory, so a caller that keeps documents for long has to copy them. Documents are
+//! not validated again: each was validated before it was stored, and the checksum of a page is
+//! verified when the page is read.
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, OnceLock};
@@ -29,7 +29,7 @@ use crate::codec::entry::id_in;
 use crate::protocol::{DatabaseTotals, IndexDefinition, ShardStats, key_of};
 use crate::query::search::OpenIndex;
 use crate::query::{
-    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
+    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, QuerySource,
     SourceIndex,
 };
 use crate::storage::{self, BPlusTree, Range, Snapshot, StorageError, Tree};
@@ -386,7 +386,7 @@ impl Part for PartOfView {
     }
 }
 
-impl Source for DatabaseView {
+impl QuerySource for DatabaseView {
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a> {
         Box::new(self.documents(after))
     }
@@ -527,7 +527,7 @@ mod tests {
     use super::super::{Command, Response};
     use crate::codec::EncodedDocument;
     use crate::protocol::WriteOp;
-    use crate::query::Source;
+    use crate::query::QuerySource;
     use crate::raft::Position;
     use crate::types::{DatabaseId, Limits, LogIndex, Term, Timestamp};
 

@@ -48,15 +48,15 @@ const LOSS_NOTICE_DELAY: Duration = Duration::from_millis(2_500);
 
 /// A network of nodes in this process; cheap to clone.
 #[derive(Clone)]
-pub struct Network(Arc<Shared>);
+pub struct Network(Arc<NetworkCore>);
 
-struct Shared {
+struct NetworkCore {
     env: Env,
     /// Whether there is only one node.
     has_one_node: bool,
     /// How long a message takes at most while there is no fault.
     latency: Duration,
-    state: Mutex<State, rank::NetworkNodes>,
+    state: Mutex<NetworkState, rank::NetworkNodes>,
     requests: Bundles<Request>,
     replies: Bundles<(Bytes, oneshot::Sender<CallResult>)>,
     traffic: Mutex<Traffic, rank::Traffic>,
@@ -82,7 +82,7 @@ pub struct Traffic {
 }
 
 #[derive(Default)]
-struct State {
+struct NetworkState {
     handlers: SortedMap<Address, Arc<dyn Handler>>,
     /// Addresses that are not bound any more, and why. Their nodes send nothing.
     unbound: SortedMap<Address, String>,
@@ -111,7 +111,7 @@ impl Network {
     }
 
     fn assemble(env: Env, has_one_node: bool, latency: Duration) -> Network {
-        Network(Arc::new(Shared {
+        Network(Arc::new(NetworkCore {
             env,
             has_one_node,
             latency,
@@ -298,7 +298,7 @@ impl Transport for InProcess {
     fn until_closed(&self, to: &Address) -> BoxFuture<'_, ()> {
         let to = to.clone();
         Box::pin(async move {
-            let Shared { env, state, has_unbound, .. } = &*self.network.0;
+            let NetworkCore { env, state, has_unbound, .. } = &*self.network.0;
             let ends = || state.lock().ends.get(&to).copied();
             let mut known = ends();
             loop {

@@ -13,7 +13,7 @@ use syn::token::{EqEq, Ne};
 use syn::visit::{self, Visit};
 use syn::{BinOp, Expr, ExprField, Ident, Lit, Member, Pat, Path, Token, Type};
 
-use crate::source::{Breach, Source};
+use crate::source::{Breach, CheckedFile};
 
 /// The code that reads stored errors, and the code that adds words to a text.
 const EXEMPT: &[&str] =
@@ -57,7 +57,7 @@ struct Decisions {
     found: Vec<(Span, &'static str)>,
 }
 
-pub(crate) fn decisions(source: &Source) -> Vec<Breach> {
+pub(crate) fn decisions(source: &CheckedFile) -> Vec<Breach> {
     if source.is_test || EXEMPT.iter().any(|path| source.path.starts_with(path)) {
         return Vec::new();
     }

@@ -4,7 +4,7 @@
 //! hold for tests too, except those inside a module; what comes through `env` does not, since a
 //! test may well read a file.
 
-use crate::source::{Breach, Source};
+use crate::source::{Breach, CheckedFile};
 use crate::tokens::NamedPath;
 
 /// Every module with its layer. A module names only layers below its own, and itself.
@@ -111,7 +111,7 @@ const IMPURE: &[&str] = &[
 /// header says which part of the list is equal on all replicas.
 const SHARED_WITH_READERS: &str = "psdb-core/src/shard/transactions/recent.rs";
 
-pub(crate) fn imports(source: &Source) -> Vec<Breach> {
+pub(crate) fn imports(source: &CheckedFile) -> Vec<Breach> {
     let Some(module) = source.core_module() else { return Vec::new() };
     let Some(layer) = layer_of(module) else {
         let message = format!("module {module} has no layer; give it one in tests/tidy/layers.rs");
@@ -124,7 +124,12 @@ pub(crate) fn imports(source: &Source) -> Vec<Breach> {
     source.tokens.paths.iter().filter_map(breach).collect()
 }
 
-fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath) -> Option<String> {
+fn import_breach(
+    source: &CheckedFile,
+    module: &str,
+    layer: u8,
+    path: &NamedPath,
+) -> Option<String> {
     let names: Vec<_> = path.text.split("::").collect();
     let supers = names.iter().take_while(|part| **part == "super").count();
     if supers >= source.depth() && supers > 0 && !source.in_test(path.offset) {
@@ -148,11 +153,14 @@ fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath) -> 
     (!allowed).then(|| format!("{module} may use only {} of {other}", parts.join(" and ")))
 }
 
-pub(crate) fn inner_imports(source: &Source) -> Vec<Breach> {
+pub(crate) fn inner_imports(source: &CheckedFile) -> Vec<Breach> {
     INNER_LAYERS.iter().flat_map(|table| imports_inside(source, table)).collect()
 }
 
-pub(crate) fn imports_inside(source: &Source, (folder, parts): &InnerLayers<'_>) -> Vec<Breach> {
+pub(crate) fn imports_inside(
+    source: &CheckedFile,
+    (folder, parts): &InnerLayers<'_>,
+) -> Vec<Breach> {
     let Some(file) = source.in_core() else { return Vec::new() };
     let module: Vec<_> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let prefix: Vec<_> = folder.split('/').collect();
@@ -200,14 +208,14 @@ fn layer_of(module: &str) -> Option<u8> {
     LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer)
 }
 
-pub(crate) fn raft_library(source: &Source) -> Vec<Breach> {
+pub(crate) fn raft_library(source: &CheckedFile) -> Vec<Breach> {
     let outside = source.core_module() != Some("raft");
     forbidden(source, outside, "raft-library", &["openraft"], |name| {
         format!("{name} belongs inside raft/ only")
     })
 }
 
-pub(crate) fn state_machines(source: &Source) -> Vec<Breach> {
+pub(crate) fn state_machines(source: &CheckedFile) -> Vec<Breach> {
     let pure = matches!(source.core_module(), Some("metadata" | "shard")) && !source.is_test;
     let mut breaches = forbidden(source, pure, "pure-state", IMPURE, |name| {
         format!("{name} in a state machine could make replicas differ")
@@ -219,14 +227,14 @@ pub(crate) fn state_machines(source: &Source) -> Vec<Breach> {
     breaches
 }
 
-pub(crate) fn environment(source: &Source) -> Vec<Breach> {
+pub(crate) fn environment(source: &CheckedFile) -> Vec<Breach> {
     let outside = !matches!(source.core_module(), None | Some("env")) && !source.is_test;
     forbidden(source, outside, "environment", ENVIRONMENT, |name| {
         format!("{name} must come through env")
     })
 }
 
-pub(crate) fn locks(source: &Source) -> Vec<Breach> {
+pub(crate) fn locks(source: &CheckedFile) -> Vec<Breach> {
     if source.path == "psdb-core/crates/base/src/env/lock.rs" {
         return Vec::new();
     }
@@ -237,7 +245,7 @@ pub(crate) fn locks(source: &Source) -> Vec<Breach> {
 
 /// Finds paths that begin with one of `names`, outside tests, where the rule `applies` to the core.
 fn forbidden(
-    source: &Source,
+    source: &CheckedFile,
     applies: bool,
     rule: &'static str,
     names: &[&str],
@@ -251,7 +259,7 @@ fn forbidden(
 
 /// Finds paths that begin with one of `names`, outside tests.
 fn named(
-    source: &Source,
+    source: &CheckedFile,
     rule: &'static str,
     names: &[&str],
     message: impl Fn(&str) -> String,

@@ -19,10 +19,10 @@ mod words;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use source::{Breach, Source, load_folder};
+use source::{Breach, CheckedFile, load_folder};
 
 /// Every source file of the workspace, generated ones and `target` excluded.
-static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
+static SOURCES: LazyLock<Vec<CheckedFile>> = LazyLock::new(|| {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace is above");
     let packages = ["psdb-core/", "psdb-cli/", "psdb-python/", "psdb-server/", ""];
     let folders = ["src", "tests", "examples"];
@@ -35,7 +35,7 @@ static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
 });
 
 /// Fails with all breaches that `rule` finds and no comment excuses.
-fn enforce(rule: impl Fn(&Source) -> Vec<Breach>) {
+fn enforce(rule: impl Fn(&CheckedFile) -> Vec<Breach>) {
     assert!(SOURCES.len() > 30, "found only {} sources", SOURCES.len());
     let breaches: Vec<String> = SOURCES
         .iter()

@@ -1,12 +1,12 @@
 //! Proves that every rule finds its breaches, at the right line, and nothing else.
 
-use crate::source::{Breach, Source, mark_test_files};
+use crate::source::{Breach, CheckedFile, mark_test_files};
 use crate::tokens::Tokens;
 use crate::{error_text, layers, words};
 
 /// What `rule` finds in `text`: lines and rules, excused ones left out.
-fn found(rule: impl Fn(&Source) -> Vec<Breach>, path: &str, text: &str) -> Vec<String> {
-    let source = Source::new(path, text);
+fn found(rule: impl Fn(&CheckedFile) -> Vec<Breach>, path: &str, text: &str) -> Vec<String> {
+    let source = CheckedFile::new(path, text);
     rule(&source)
         .into_iter()
         .filter(|breach| !source.excuses(breach))
@@ -17,7 +17,7 @@ fn found(rule: impl Fn(&Source) -> Vec<Breach>, path: &str, text: &str) -> Vec<S
 const NOTHING: [&str; 0] = [];
 
 fn paths(text: &str) -> Vec<String> {
-    Source::new("src/a.rs", text).tokens.paths.into_iter().map(|path| path.text).collect()
+    CheckedFile::new("src/a.rs", text).tokens.paths.into_iter().map(|path| path.text).collect()
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn files_of_test_modules_are_recognized() {
         ("src/d/e.rs", ""),
         ("src/tests.rs", ""),
     ]
-    .map(|(path, text)| Source::new(path, text));
+    .map(|(path, text)| CheckedFile::new(path, text));
     mark_test_files(&mut sources);
     let tests: Vec<_> =
         sources.iter().filter(|source| source.is_test).map(|source| &*source.path).collect();
@@ -132,7 +132,7 @@ fn layers_are_kept() {
 #[test]
 fn layers_inside_a_module_are_kept() {
     let parts = [("config", 0), ("log", 1), ("peers", 1), ("group", 2)];
-    let rule = |source: &Source| layers::imports_inside(source, &("raft", &parts));
+    let rule = |source: &CheckedFile| layers::imports_inside(source, &("raft", &parts));
     for (path, text, breaches) in [
         ("raft/group.rs", "use super::{config::Config, log::Log};", 0),
         ("raft/config.rs", "use super::{group::Group, log::Log};", 2),
@@ -155,7 +155,7 @@ fn layers_inside_a_module_are_kept() {
         assert_eq!(found(rule, &path, text).len(), breaches, "{path}: {text}");
     }
 
-    let mut test = Source::new("psdb-core/src/raft/tests/a.rs", "use crate::raft::Group;");
+    let mut test = CheckedFile::new("psdb-core/src/raft/tests/a.rs", "use crate::raft::Group;");
     test.is_test = true;
     assert!(rule(&test).is_empty());
 }

@@ -1,4 +1,4 @@
-//! `Source`: one file with what the rules ask about it, and `Breach`: what they answer.
+//! `CheckedFile`: one file with what the rules ask about it, and `Breach`: what they answer.
 //!
 //! Code is for tests when it stands in an item under `#[cfg(test)]`, in a file of a module that
 //! was declared so, or in a folder `tests` beside `src`.
@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use crate::tokens::Tokens;
 
 /// One source file.
-pub(crate) struct Source {
+pub(crate) struct CheckedFile {
     /// Its path below the workspace, with `/` between the parts.
     pub(crate) path: String,
     pub(crate) tokens: Tokens,
@@ -28,13 +28,13 @@ pub(crate) struct Breach {
 }
 
 impl Breach {
-    pub(crate) fn describe(&self, source: &Source) -> String {
+    pub(crate) fn describe(&self, source: &CheckedFile) -> String {
         let line = source.line(self.offset);
         format!("{}:{line}: {}: {}", source.path, self.rule, self.message)
     }
 }
 
-impl Source {
+impl CheckedFile {
     pub(crate) fn new(path: &str, text: &str) -> Self {
         let tokens = Tokens::read(text).unwrap_or_else(|error| panic!("{path}: {error}"));
         let newlines = text.match_indices('\n').map(|(at, _)| at + 1);
@@ -115,14 +115,14 @@ impl Source {
 }
 
 /// Reads all files in `folder` and below; none, if there is no such folder.
-pub(crate) fn load_folder(root: &Path, folder: &str) -> Vec<Source> {
+pub(crate) fn load_folder(root: &Path, folder: &str) -> Vec<CheckedFile> {
     let mut sources = Vec::new();
     load_below(root, Path::new(folder), &mut sources);
     mark_test_files(&mut sources);
     sources
 }
 
-fn load_below(root: &Path, folder: &Path, sources: &mut Vec<Source>) {
+fn load_below(root: &Path, folder: &Path, sources: &mut Vec<CheckedFile>) {
     let Ok(entries) = fs::read_dir(root.join(folder)) else { return };
     let mut names: Vec<_> =
         entries.map(|entry| entry.expect("the folder can be listed").file_name()).collect();
@@ -135,14 +135,14 @@ fn load_below(root: &Path, folder: &Path, sources: &mut Vec<Source>) {
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = fs::read_to_string(root.join(&path)).expect("sources are UTF-8");
             let path: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
-            sources.push(Source::new(&path.join("/"), &text));
+            sources.push(CheckedFile::new(&path.join("/"), &text));
         }
     }
 }
 
 /// Marks the files of test modules, and all files below them.
-pub(crate) fn mark_test_files(sources: &mut [Source]) {
-    let roots: Vec<PathBuf> = sources.iter().flat_map(Source::test_modules).collect();
+pub(crate) fn mark_test_files(sources: &mut [CheckedFile]) {
+    let roots: Vec<PathBuf> = sources.iter().flat_map(CheckedFile::test_modules).collect();
     for source in sources {
         let path = Path::new(&source.path);
         source.is_test |= roots.iter().any(|root| {

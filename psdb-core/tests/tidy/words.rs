@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::source::{Breach, Source};
+use crate::source::{Breach, CheckedFile};
 
-pub(crate) fn headers(source: &Source) -> Vec<Breach> {
+pub(crate) fn headers(source: &CheckedFile) -> Vec<Breach> {
     if source.text.starts_with("//! ") {
         return Vec::new();
     }
@@ -12,7 +12,7 @@ pub(crate) fn headers(source: &Source) -> Vec<Breach> {
     vec![Breach { rule: "header", offset: 0, message }]
 }
 
-pub(crate) fn file_names(source: &Source) -> Vec<Breach> {
+pub(crate) fn file_names(source: &CheckedFile) -> Vec<Breach> {
     let vague = ["util", "utils", "helper", "helpers", "common", "misc"];
     let found = Path::new(&source.path).iter().find_map(|part| {
         let stem = Path::new(part).file_stem()?.to_str()?;
@@ -25,14 +25,14 @@ pub(crate) fn file_names(source: &Source) -> Vec<Breach> {
         .collect()
 }
 
-pub(crate) fn unwraps(source: &Source) -> Vec<Breach> {
+pub(crate) fn unwraps(source: &CheckedFile) -> Vec<Breach> {
     let found = source.tokens.unwraps.iter().filter(|at| !source.in_test(**at));
     let message = "return an error, or expect(\"why it cannot fail\")";
     found.map(|&offset| Breach { rule: "unwrap", offset, message: message.to_owned() }).collect()
 }
 
 /// Printing belongs to the programs; a library answers its caller.
-pub(crate) fn prints(source: &Source) -> Vec<Breach> {
+pub(crate) fn prints(source: &CheckedFile) -> Vec<Breach> {
     let library = source.in_core().is_some()
         || ["src/", "crates/"].iter().any(|folder| source.path.starts_with(folder));
     let macros = ["println", "print", "eprintln", "eprint", "dbg"];
@@ -48,7 +48,7 @@ pub(crate) fn prints(source: &Source) -> Vec<Breach> {
 }
 
 /// An unbiased `select!` draws from a generator that no seed reaches.
-pub(crate) fn selects(source: &Source) -> Vec<Breach> {
+pub(crate) fn selects(source: &CheckedFile) -> Vec<Breach> {
     if source.in_core().is_none() {
         return Vec::new();
     }
@@ -60,7 +60,7 @@ pub(crate) fn selects(source: &Source) -> Vec<Breach> {
         .collect()
 }
 
-pub(crate) fn open_tasks(source: &Source) -> Vec<Breach> {
+pub(crate) fn open_tasks(source: &CheckedFile) -> Vec<Breach> {
     let words = ["TODO", "FIXME", "XXX"];
     let breach = |(offset, line): (usize, &str)| {
         let word = words.into_iter().find(|word| line.contains(word))?;
@@ -75,7 +75,7 @@ pub(crate) fn open_tasks(source: &Source) -> Vec<Breach> {
 }
 
 /// A test waits for a condition with a deadline; how long to sleep is a guess.
-pub(crate) fn sleeps(source: &Source) -> Vec<Breach> {
+pub(crate) fn sleeps(source: &CheckedFile) -> Vec<Breach> {
     let names = ["std::thread::sleep", "thread::sleep", "tokio::time::sleep", "time::sleep"];
     let paths = source.tokens.paths.iter();
     paths
@@ -89,7 +89,7 @@ pub(crate) fn sleeps(source: &Source) -> Vec<Breach> {
 }
 
 /// Comments are as wide as code at most. Tables, drawings and single words stay as they are.
-pub(crate) fn comment_widths(source: &Source) -> Vec<Breach> {
+pub(crate) fn comment_widths(source: &CheckedFile) -> Vec<Breach> {
     const WIDTH: usize = 100;
     let (mut offset, mut in_drawing) = (0, false);
     let mut breaches = Vec::new();

@@ -58,11 +58,11 @@ pub(super) async fn find(
     let selects = request.select.is_some();
     let (documents, query) = query_of(documents, request)?;
     let source = if size == 0 {
-        Source::All(documents.find(query).await?)
+        ReplyRows::All(documents.find(query).await?)
     } else {
         let Stale { value: mut page, age } = documents.page(query, size, token).await?;
         page.results.reverse();
-        Source::Page(page, age)
+        ReplyRows::Page(page, age)
     };
     Ok(ResultBatches::of(Found { source, selects }).into_stream())
 }
@@ -79,7 +79,7 @@ pub(super) async fn find_all(
 
     let selects = request.select.is_some();
     let (documents, query) = query_of(documents, request)?;
-    let source = Source::All(documents.find(query).await?);
+    let source = ReplyRows::All(documents.find(query).await?);
     let mut batches = ResultBatches::of(Found { source, selects });
     let mut all = v1::QueryDocumentsResponse::default();
     while let Some(part) = batches.next().await? {
@@ -247,11 +247,11 @@ pub(super) fn sized(json: String) -> (Bytes, usize) {
 
 /// The results of a query.
 struct Found {
-    source: Source,
+    source: ReplyRows,
     selects: bool,
 }
 
-enum Source {
+enum ReplyRows {
     All(Rows),
     /// What is left of a page, the last result first, and the age of the page.
     Page(ResultPage<Row>, Duration),
@@ -263,16 +263,16 @@ impl StreamedResults for Found {
 
     async fn next(&mut self) -> Result<Option<(Bytes, usize)>> {
         let row = match &mut self.source {
-            Source::All(rows) => rows.next().await?,
-            Source::Page(page, _) => page.results.pop(),
+            ReplyRows::All(rows) => rows.next().await?,
+            ReplyRows::Page(page, _) => page.results.pop(),
         };
         Ok(row.map(|row| sized(row.to_json())))
     }
 
     fn message(&mut self, items: Vec<Bytes>, is_last: bool) -> Self::Message {
         let (skipped, age, token) = match &mut self.source {
-            Source::All(rows) => (from_skipped(&rows.skipped()), rows.age(), None),
-            Source::Page(page, age) => {
+            ReplyRows::All(rows) => (from_skipped(&rows.skipped()), rows.age(), None),
+            ReplyRows::Page(page, age) => {
                 (from_skipped(&page.skipped), *age, page.next_token.take_if(|_| is_last))
             }
         };

@@ -23,17 +23,17 @@ const ENDLESS_METHODS: [&str; 2] = ["/grpc.health.v1.Health/Watch", "/psdb.v1.Fe
 
 /// The number of requests under way. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct InFlightRequests(Arc<Shared>);
+pub(crate) struct InFlightRequests(Arc<UnderWayCount>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct UnderWayCount {
     count: AtomicUsize,
     all_ended: Notify,
 }
 
 /// One request under way, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct InFlightTicket(Arc<Shared>);
+pub(crate) struct InFlightTicket(Arc<UnderWayCount>);
 
 impl InFlightRequests {
     /// Counts a request until the ticket is dropped.

@@ -17,13 +17,13 @@ use super::support::processes::Processes;
 const DOCUMENTS_PER_REQUEST: usize = 25;
 
 /// The documents of one file.
-struct Source {
+struct ImportedFile {
     database: &'static str,
     documents: Vec<(DocumentId, EncodedDocument)>,
 }
 
 /// The real data next to the repository, or generated documents if it is not there.
-fn source(database: &'static str) -> Source {
+fn source(database: &'static str) -> ImportedFile {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let path = root.join(format!("../../shared/data/{database}.ndjson"));
     let lines: Vec<String> = match std::fs::read_to_string(&path) {
@@ -43,7 +43,7 @@ fn source(database: &'static str) -> Source {
         (id.unwrap_or_else(|| DocumentId::from(format!("{database}-{n}"))), body)
     };
     let documents = lines.iter().enumerate().map(encode).collect();
-    Source { database, documents }
+    ImportedFile { database, documents }
 }
 
 /// Writes every `step`th batch, beginning with batch `first`. Returns the positions of the
@@ -52,7 +52,7 @@ fn source(database: &'static str) -> Source {
 /// The last quarter of the documents waits for the crash, so that no import can end before it.
 async fn import(
     client: Client,
-    source: Arc<Source>,
+    source: Arc<ImportedFile>,
     (first, step): (usize, usize),
     acknowledged: Arc<AtomicUsize>,
     mut has_crashed: watch::Receiver<bool>,
@@ -87,7 +87,7 @@ async fn import(
 }
 
 /// Reads all documents and compares them with the acknowledged ones.
-async fn verify(client: &Client, source: &Source, acknowledged: &[usize]) {
+async fn verify(client: &Client, source: &ImportedFile, acknowledged: &[usize]) {
     let database = client.database(source.database);
     let found: Vec<Document> = eventually("all shards answer", Duration::from_mins(1), || async {
         database.find_all().await?.try_collect().await

@@ -25,9 +25,9 @@ pub enum Row {
 }
 
 /// The results of a query, in order. Dropping them stops the query.
-pub struct Rows(Source);
+pub struct Rows(RowsCursor);
 
-enum Source {
+enum RowsCursor {
     Documents(Cursor<Document>),
     Values(SelectedCursor),
     Pipeline(PipelineCursor),
@@ -53,8 +53,8 @@ impl Documents {
     /// Starts a query.
     pub async fn find(&self, spec: QuerySpec) -> Result<Rows> {
         Ok(Rows(match self.search(spec) {
-            Search::Documents(find) => Source::Documents(find.await?),
-            Search::Values(select) => Source::Values(select.await?),
+            Search::Documents(find) => RowsCursor::Documents(find.await?),
+            Search::Values(select) => RowsCursor::Values(select.await?),
         }))
     }
 
@@ -88,7 +88,7 @@ impl Documents {
 
     /// Starts a pipeline. One that inserts its results has done so when this returns.
     pub async fn pipeline(&self, spec: PipelineSpec) -> Result<Rows> {
-        Ok(Rows(Source::Pipeline(self.steps(spec).await?)))
+        Ok(Rows(RowsCursor::Pipeline(self.steps(spec).await?)))
     }
 
     /// The plan of a pipeline. With `analyze` it runs without inserting, and the plan has its
@@ -140,32 +140,32 @@ impl Rows {
     /// The next result; `None` after the last.
     pub async fn next(&mut self) -> Result<Option<Row>> {
         Ok(match &mut self.0 {
-            Source::Documents(cursor) => cursor.next().await.transpose()?.map(Row::Document),
-            Source::Values(cursor) => cursor.next().await.transpose()?.map(Row::Value),
-            Source::Pipeline(cursor) => cursor.next().await.transpose()?.map(Row::Value),
+            RowsCursor::Documents(cursor) => cursor.next().await.transpose()?.map(Row::Document),
+            RowsCursor::Values(cursor) => cursor.next().await.transpose()?.map(Row::Value),
+            RowsCursor::Pipeline(cursor) => cursor.next().await.transpose()?.map(Row::Value),
         })
     }
 
     /// The documents on which a lambda raised an exception; complete after the last result.
     pub fn skipped(&self) -> SkippedDocuments {
         match &self.0 {
-            Source::Documents(cursor) => cursor.skipped(),
-            Source::Values(cursor) => cursor.skipped(),
-            Source::Pipeline(cursor) => cursor.skipped(),
+            RowsCursor::Documents(cursor) => cursor.skipped(),
+            RowsCursor::Values(cursor) => cursor.skipped(),
+            RowsCursor::Pipeline(cursor) => cursor.skipped(),
         }
     }
 
     /// The notes of a pipeline, after its last result.
     pub fn notes(&self) -> &[String] {
-        if let Source::Pipeline(cursor) = &self.0 { cursor.notes() } else { &[] }
+        if let RowsCursor::Pipeline(cursor) = &self.0 { cursor.notes() } else { &[] }
     }
 
     /// How old the results may be. Zero unless the read is stale.
     pub fn age(&self) -> Duration {
         match &self.0 {
-            Source::Documents(cursor) => cursor.age(),
-            Source::Values(cursor) => cursor.age(),
-            Source::Pipeline(cursor) => cursor.age(),
+            RowsCursor::Documents(cursor) => cursor.age(),
+            RowsCursor::Values(cursor) => cursor.age(),
+            RowsCursor::Pipeline(cursor) => cursor.age(),
         }
     }
 }

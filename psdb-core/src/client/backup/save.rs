@@ -375,7 +375,7 @@ impl Backup {
         drop(cluster_snapshot);
 
         let all = snapshots.iter().flat_map(|snapshot| &snapshot.totals);
-        let shared = Shared {
+        let shared = BackupContext {
             directory,
             previous,
             turns: Semaphore::new(SHARDS_AT_ONCE),
@@ -398,7 +398,7 @@ impl Backup {
     /// Saves the documents of one shard.
     async fn save_shard(
         &self,
-        shared: &Shared<'_>,
+        shared: &BackupContext<'_>,
         mut snapshot: ShardSnapshot,
         ShardFile { file, known, written_bytes, saved }: &mut ShardFile,
     ) -> Result<SavedShard> {
@@ -442,7 +442,7 @@ impl Backup {
         Ok(done)
     }
 
-    fn count_done(&self, shared: &Shared<'_>, documents: u64) {
+    fn count_done(&self, shared: &BackupContext<'_>, documents: u64) {
         let before = shared.documents.fetch_add(documents, Ordering::Relaxed);
         self.report.progress(before + documents, shared.of_documents);
     }
@@ -450,7 +450,7 @@ impl Backup {
     /// Writes the documents of a snapshot to the shard's file, unless they are known.
     async fn copy(
         &self,
-        shared: &Shared<'_>,
+        shared: &BackupContext<'_>,
         snapshot: &mut ShardSnapshot,
         (file, known, written_bytes): (&mut DocumentFile, &mut KnownBlocks, &mut u64),
     ) -> Result<Vec<SavedBlock>> {
@@ -495,7 +495,7 @@ impl Backup {
 }
 
 /// What the shards of one backup share.
-struct Shared<'a> {
+struct BackupContext<'a> {
     directory: &'a Arc<BackupDirectory>,
     previous: &'a Previous,
     turns: Semaphore,

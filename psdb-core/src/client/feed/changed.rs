@@ -3,7 +3,7 @@
 //! The feed only says which they are. So all of them are of one moment, in whatever order the
 //! shards deliver, and a document that comes twice is the same both times.
 
-use super::source::{Source, Span};
+use super::source::{FeedSource, Span};
 use super::token::Token;
 use crate::client::{Database, Snapshot};
 use crate::codec::EncodedDocument;
@@ -13,7 +13,7 @@ use crate::types::{DocumentId, Error, Result};
 
 /// Returns the changed documents in batches.
 pub(crate) struct ChangedDocuments {
-    source: Source,
+    source: FeedSource,
     /// What is not read yet of each shard. The last one is being read.
     spans: Vec<Span>,
     /// The documents of that shard that are known to have changed, and were not returned yet.
@@ -31,7 +31,7 @@ impl ChangedDocuments {
     /// [`Error::FeedGap`] if the token is of another feed.
     pub(crate) async fn since(database: &Database, token: &str) -> Result<ChangedDocuments> {
         let start = Token::from_text(token)?;
-        let (source, states, snapshot) = Source::at_moment(database).await?;
+        let (source, states, snapshot) = FeedSource::at_moment(database).await?;
         let end = source.end_of(&states);
         if start != end && (start.feed != end.feed || !start.is_behind(&end)) {
             return Err(Error::feed_replaced());

@@ -15,7 +15,7 @@ use siphasher::sip::SipHasher24;
 
 use super::net::{Certainty, Net, NetEffects};
 use super::reader::next_piece;
-use super::source::{Source, States, moment_lost};
+use super::source::{FeedSource, States, moment_lost};
 use super::{Event, FeedPlace};
 use crate::client::write::once::LongChange;
 use crate::client::{Client, Database, Document, Transaction};
@@ -102,7 +102,7 @@ fn copy<'a>(
     with_constraints: bool,
 ) -> BoxFuture<'a, Result<(DatabaseId, u64)>> {
     Box::pin(async move {
-        let (source, states, _) = Source::at_moment(database).await?;
+        let (source, states, _) = FeedSource::at_moment(database).await?;
         let (cut, mut spans) = place.for_copy(&source, &states).await?;
         let client = database.client().without_key();
         let mut constraints = database.definitions().await?;
@@ -223,8 +223,8 @@ pub(crate) async fn scan<'a>(
 }
 
 /// The states of the feed now, if it is the same one and nothing was cleared since `before`.
-async fn states_after_scan(source: &Source, before: &States) -> Result<States> {
-    let (again, states) = Source::open(&source.database, None).await?;
+async fn states_after_scan(source: &FeedSource, before: &States) -> Result<States> {
+    let (again, states) = FeedSource::open(&source.database, None).await?;
     if again.end_of(&states).feed != source.end_of(before).feed {
         return Err(Error::feed_replaced());
     }

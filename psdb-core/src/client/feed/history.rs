@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, TryStreamExt as _, stream};
 
-use super::source::{Source, Span};
+use super::source::{FeedSource, Span};
 use super::{Event, EventKind};
 use crate::client::{Database, ResultStream};
 use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
@@ -47,7 +47,7 @@ impl History {
     }
 
     async fn attempt(database: &Database, id: &DocumentId) -> Result<History> {
-        let (source, states) = Source::open(database, Some(id)).await?;
+        let (source, states) = FeedSource::open(database, Some(id)).await?;
         let (shard, state) = states.into_iter().next().expect("a document has a shard");
         let mut span = Span { shard, after: state.floor, last: state.last() };
         let first = span.next(&source).await?;

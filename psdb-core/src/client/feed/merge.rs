@@ -27,7 +27,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 
 use super::FeedBatch;
-use super::source::Source;
+use super::source::FeedSource;
 use super::token::Token;
 use crate::client::route::feed_poll::{FeedPoll, Polled};
 use crate::client::route::reader_memory::Reservation;
@@ -42,7 +42,7 @@ const SMALL_BATCH_BYTES: usize = 256 << 10;
 
 /// A reader of all shards.
 pub(super) struct Merge {
-    source: Source,
+    source: FeedSource,
     lanes: Vec<Lane>,
     token: Token,
     /// What the filter has skipped since this was last taken.
@@ -83,7 +83,7 @@ impl Merge {
     /// Begins to ask the shards for their records after a token. If it `awaits_all`, the first
     /// batch is the earliest of all shards.
     pub(super) fn new(
-        source: Source,
+        source: FeedSource,
         shards: &[ShardId],
         (token, counted): (Token, &[Counted]),
         awaits_all: bool,
@@ -144,7 +144,7 @@ impl Merge {
     }
 
     /// Where it reads now, if that is not in the database `known`.
-    pub(super) fn layout_after(&self, known: DatabaseId) -> Option<(Source, Vec<ShardId>)> {
+    pub(super) fn layout_after(&self, known: DatabaseId) -> Option<(FeedSource, Vec<ShardId>)> {
         let shards = self.lanes.iter().map(|lane| lane.shard);
         (self.source.id != known).then(|| (self.source.clone(), shards.collect()))
     }
@@ -324,7 +324,12 @@ impl Merge {
 
 impl Lane {
     /// A lane that asks for its first page.
-    fn empty(source: &Source, (shard, counted): Counted, start: Stamp, is_awaited: bool) -> Lane {
+    fn empty(
+        source: &FeedSource,
+        (shard, counted): Counted,
+        start: Stamp,
+        is_awaited: bool,
+    ) -> Lane {
         let router = source.database.router();
         let page = FeedPage { end: start, ..FeedPage::default() };
         let polled = router.polled(page, router.env().instant());
@@ -334,7 +339,7 @@ impl Lane {
     }
 }
 
-fn poll(source: &Source, (shard, counted): Counted, after: Stamp, wait: Duration) -> FeedPoll {
+fn poll(source: &FeedSource, (shard, counted): Counted, after: Stamp, wait: Duration) -> FeedPoll {
     let request = match source.wanted.clone() {
         Wanted::Matching(filter) if after < counted => {
             source.request(after, Wanted::MatchingUntil(filter, counted), Duration::ZERO)

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use siphasher::sip128::SipHasher13;
 
-use super::source::{Source, Span};
+use super::source::{FeedSource, Span};
 use super::{Event, EventKind};
 use crate::client::Document;
 use crate::codec::digest;
@@ -77,7 +77,7 @@ struct Tracked {
 
 /// Returns the net effects in batches.
 pub(super) struct NetEffects<'a> {
-    source: &'a Source,
+    source: &'a FeedSource,
     chosen: &'a Chosen<'a>,
     /// The indexes for [`Net::last_values`].
     pub(super) unique: &'a [UniqueKey],
@@ -151,7 +151,7 @@ impl Net {
 }
 
 impl<'a> NetEffects<'a> {
-    pub(super) fn new(source: &'a Source, spans: &[Span], chosen: &'a Chosen<'a>) -> Self {
+    pub(super) fn new(source: &'a FeedSource, spans: &[Span], chosen: &'a Chosen<'a>) -> Self {
         NetEffects {
             source,
             chosen,

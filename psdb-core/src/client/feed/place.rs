@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Event;
 use super::net::Certainty;
-use super::source::{Source, Span, States};
+use super::source::{FeedSource, Span, States};
 use super::token::Token;
 use crate::protocol::{Stamp, Wanted};
 use crate::types::{Error, Result, ShardId, Timestamp};
@@ -120,7 +120,7 @@ impl FeedPlace {
     /// The cut of a copy, and the records after it. Refuses a time that does not order them all.
     pub(super) async fn for_copy(
         &self,
-        source: &Source,
+        source: &FeedSource,
         states: &States,
     ) -> Result<(Cut, Vec<Span>)> {
         let cut = self.as_end()?;
@@ -190,7 +190,7 @@ impl Cut {
     }
 
     /// Refuses a token that is no place in this feed.
-    pub(super) async fn check(&self, source: &Source, states: &States) -> Result<()> {
+    pub(super) async fn check(&self, source: &FeedSource, states: &States) -> Result<()> {
         let Cut::Token(token) = self else { return Ok(()) };
         token.check_name(source.database.name())?;
         if source.end_of(states).feed != token.feed || states.len() != token.stamps.len() {
@@ -206,7 +206,7 @@ impl Cut {
     }
 
     /// The records that may come after the cut, unless they have a clearing.
-    pub(super) async fn spans(&self, source: &Source, states: &States) -> Result<Vec<Span>> {
+    pub(super) async fn spans(&self, source: &FeedSource, states: &States) -> Result<Vec<Span>> {
         let token = match self {
             Cut::Before(time) | Cut::During(time) => {
                 return Span::all_since(source, states, *time).await;

@@ -14,7 +14,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 
 use super::merge::{Counted, Merge};
-use super::source::Source;
+use super::source::FeedSource;
 use super::token::Token;
 use super::{Event, EventKind, FeedBatch};
 use crate::client::route::reader_memory::{Reservation, Slot};
@@ -32,7 +32,7 @@ const MAX_RESTART_PAUSE: Duration = Duration::from_millis(200);
 /// After an error for which [`crate::Error::is_retryable`] is true, it goes on where it was. It
 /// ends after any other error, and after an error inside its snapshot.
 pub struct Feed {
-    source: Source,
+    source: FeedSource,
     shards: Vec<ShardId>,
     token: Token,
     phase: Phase,
@@ -72,14 +72,14 @@ struct Progress {
     counted: Vec<Counted>,
     reserved: Option<Reservation>,
     /// Where the token is, if that is a later layout.
-    layout: Option<Box<(Source, Vec<ShardId>)>>,
+    layout: Option<Box<(FeedSource, Vec<ShardId>)>>,
 }
 
 type Step = Result<Progress>;
 
 impl Feed {
     pub(super) fn new(
-        source: Source,
+        source: FeedSource,
         shards: Vec<ShardId>,
         token: Token,
         snapshot: Option<SnapshotScan>,

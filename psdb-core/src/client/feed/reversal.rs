@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::net::{Chosen, Last, Net, NetEffects, values_of};
 use super::schedule::{Dependencies, Schedule, is_transaction};
-use super::source::{Source, Span, States};
+use super::source::{FeedSource, Span, States};
 use super::{UndoAction, UndoReport};
 use crate::client::transaction::Overwrite;
 use crate::client::{Database, Document, Transaction};
@@ -35,7 +35,7 @@ const ONLY_A_PART: &str = "it reverses only this database's part of a transactio
 
 /// The changes of an undo, and the constraints of their database.
 pub(super) struct Reversal<'a> {
-    pub(super) source: Source,
+    pub(super) source: FeedSource,
     pub(super) states: &'a States,
     pub(super) spans: Vec<Span>,
     pub(super) chosen: Box<Chosen<'a>>,

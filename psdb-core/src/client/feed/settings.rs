@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 
-use super::source::Source;
+use super::source::FeedSource;
 use crate::client::Database;
 use crate::client::write::once::LongChange;
 use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition, MigrationMark};
@@ -129,7 +129,7 @@ impl<T> Database<T> {
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn feed_info(&self) -> Result<Option<FeedInfo>> {
-        let states = match Source::open(&self.untyped(), None).await {
+        let states = match FeedSource::open(&self.untyped(), None).await {
             Err(
                 Error::FeedOff { .. }
                 | Error::NotReady { .. }

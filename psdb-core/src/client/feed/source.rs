@@ -34,7 +34,7 @@ pub(super) type States = SortedMap<ShardId, FeedState>;
 
 /// One feed, and what a reader wants of it.
 #[derive(Clone)]
-pub(super) struct Source {
+pub(super) struct FeedSource {
     pub(super) database: Database,
     pub(super) id: DatabaseId,
     feed: u64,
@@ -51,13 +51,13 @@ impl Database {
     }
 }
 
-impl Source {
+impl FeedSource {
     /// Asks all shards, or only that of one document. Each answers from a snapshot of its own.
     #[inline(never)]
     pub(super) fn open<'a>(
         database: &'a Database,
         only: Option<&'a DocumentId>,
-    ) -> BoxFuture<'a, Result<(Source, States)>> {
+    ) -> BoxFuture<'a, Result<(FeedSource, States)>> {
         Box::pin(async move {
             database.check_feeds()?;
             let router = database.router();
@@ -72,7 +72,7 @@ impl Source {
                     router.ask_shard(*shard, shard_calls::FeedState { database: id }, deadline)
                 };
                 let states = try_join_all(shards.iter().map(ask)).await?;
-                Source::of(database, id, shards.into_iter().zip(states).collect())
+                FeedSource::of(database, id, shards.into_iter().zip(states).collect())
             });
             let (mut source, states) = opened.await.map_err(Error::not_applied)?;
             source.wanted = only.cloned().map_or(Wanted::All, Wanted::Document);
@@ -81,7 +81,7 @@ impl Source {
     }
 
     /// Asks all shards in one consistent snapshot, which is inside no transaction and no clearing.
-    pub(super) async fn at_moment(database: &Database) -> Result<(Source, States, Snapshot)> {
+    pub(super) async fn at_moment(database: &Database) -> Result<(FeedSource, States, Snapshot)> {
         database.check_feeds()?;
         let (router, name) = (database.router(), database.name());
         let deadline = router.deadline(database.timeout());
@@ -91,7 +91,7 @@ impl Source {
             let request = shard_calls::FeedState { database: info.id }.into();
             let asking =
                 snapshot.cluster_snapshot().ask_all(&info.shards, &request, None, deadline);
-            let answers = match Source::in_turn(database, asking).await.map_err(moment_lost) {
+            let answers = match FeedSource::in_turn(database, asking).await.map_err(moment_lost) {
                 // A replica is gone, and its state too.
                 Err(lost) if lost.is_unavailable() && !router.has_passed(deadline) => continue,
                 answers => answers?,
@@ -100,7 +100,7 @@ impl Source {
             for answer in answers {
                 responses.push((answer.shard, answer.to::<shard_calls::FeedState>()?.response));
             }
-            let (source, states) = Source::of(database, info.id, responses)?;
+            let (source, states) = FeedSource::of(database, info.id, responses)?;
 
             let clearings = || states.values().map(|state| state.cleared.token);
             if clearings().min() == clearings().max() {
@@ -118,7 +118,7 @@ impl Source {
         database: &Database,
         id: DatabaseId,
         responses: Vec<(ShardId, Option<Box<FeedState>>)>,
-    ) -> Result<(Source, States)> {
+    ) -> Result<(FeedSource, States)> {
         let off = || Error::FeedOff { database: database.name().into() };
         let mut states = States::new();
         let mut feed = None;
@@ -127,27 +127,27 @@ impl Source {
             let state = state.filter(|it| *feed.get_or_insert(it.settings.id) == it.settings.id);
             states.insert(shard, *state.ok_or_else(off)?);
         }
-        Ok((Source::new(database, id, feed.ok_or_else(off)?), states))
+        Ok((FeedSource::new(database, id, feed.ok_or_else(off)?), states))
     }
 
-    pub(super) fn new(database: &Database, id: DatabaseId, feed: u64) -> Source {
-        Source { database: database.clone(), id, feed, wanted: Wanted::All, is_live: false }
+    pub(super) fn new(database: &Database, id: DatabaseId, feed: u64) -> FeedSource {
+        FeedSource { database: database.clone(), id, feed, wanted: Wanted::All, is_live: false }
     }
 
     /// The same reader on one layout of its database, with the shards in the order of a token.
-    fn on(&self, layout: &Route, feed: u64) -> (Source, Vec<ShardId>) {
+    fn on(&self, layout: &Route, feed: u64) -> (FeedSource, Vec<ShardId>) {
         let shards: SortedSet<ShardId> = layout.info.shards.iter().copied().collect();
-        (Source { id: layout.info.id, feed, ..self.clone() }, shards.into_iter().collect())
+        (FeedSource { id: layout.info.id, feed, ..self.clone() }, shards.into_iter().collect())
     }
 
     /// The same reader on the layout that has the feed of `token`. If none has it, that is the
     /// present one, whose shards refuse the token.
-    pub(super) fn at_token(&self, route: &Arc<Route>, token: &Token) -> (Source, Vec<ShardId>) {
+    pub(super) fn at_token(&self, route: &Arc<Route>, token: &Token) -> (FeedSource, Vec<ShardId>) {
         self.on(former_with(route, token.feed).unwrap_or(route), token.feed)
     }
 
     /// The same reader at the beginning of the feed that follows this one after a resharding.
-    pub(super) async fn after_resharding(&self) -> Result<(Source, Vec<ShardId>, Token)> {
+    pub(super) async fn after_resharding(&self) -> Result<(FeedSource, Vec<ShardId>, Token)> {
         let (router, name) = (self.database.router(), self.database.name());
         let deadline = router.deadline(self.database.timeout());
         let route = match router.known_route(name).filter(|route| route.info.id > self.id) {
@@ -378,7 +378,7 @@ pub(super) struct Span {
 impl Span {
     /// The records from one change on, on the shards that have it.
     pub(super) async fn all_from(
-        source: &Source,
+        source: &FeedSource,
         states: &States,
         change: ChangeId,
     ) -> Result<Vec<Span>> {
@@ -412,7 +412,7 @@ impl Span {
 
     /// The records from a time on, unless they have a clearing.
     pub(super) async fn all_since(
-        source: &Source,
+        source: &FeedSource,
         states: &States,
         time: Timestamp,
     ) -> Result<Vec<Span>> {
@@ -428,7 +428,7 @@ impl Span {
     }
 
     /// Takes the events of the next page off the span; `None` at its end.
-    pub(super) async fn next(&mut self, source: &Source) -> Result<Option<Vec<Event>>> {
+    pub(super) async fn next(&mut self, source: &FeedSource) -> Result<Option<Vec<Event>>> {
         if self.after >= self.last {
             return Ok(None);
         }

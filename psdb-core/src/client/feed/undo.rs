@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::net::Certainty;
 use super::place::Cut;
 use super::reversal::Reversal;
-use super::source::{Source, Span, States};
+use super::source::{FeedSource, Span, States};
 use super::token::{self, Token};
 use super::{ChangeId, Event, EventKind, FeedPlace};
 use crate::client::Database;
@@ -217,7 +217,7 @@ impl Undo {
         let Undo { database, choice } = self;
         Box::pin(async move {
             let choice = choice.checked()?;
-            let (source, states, _) = Source::at_moment(&database).await?;
+            let (source, states, _) = FeedSource::at_moment(&database).await?;
 
             let plan = Plan { choice, end: source.end_of(&states) };
             let mut report = UndoReport { plan: plan.to_text(), ..UndoReport::default() };
@@ -236,7 +236,7 @@ fn apply<'a>(database: &'a Database, text: &'a str) -> BoxFuture<'a, Result<Undo
         plan.end.check_name(database.name())?;
 
         let mut report = UndoReport { plan: text.into(), ..UndoReport::default() };
-        let (source, states) = Source::open(database, None).await?;
+        let (source, states) = FeedSource::open(database, None).await?;
         match plan.reversal(source, &states).await?.apply(&mut report).await {
             Ok(()) => Ok(report),
             Err(cause) if report.written() == 0 => Err(cause),
@@ -249,7 +249,7 @@ impl Plan {
     /// Checks that the feed still has the changes, and finds them.
     async fn reversal<'a>(
         &'a self,
-        mut source: Source,
+        mut source: FeedSource,
         states: &'a States,
     ) -> Result<Reversal<'a>> {
         let Plan { choice, end } = self;

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use super::FeedPlace;
 use super::place::Place;
 use super::reader::{Feed, SnapshotScan};
-use super::source::{Source, States, moment_lost};
+use super::source::{FeedSource, States, moment_lost};
 use super::token::Token;
 use crate::client::route::reader_memory::Reservation;
 use crate::client::{Database, Snapshot};
@@ -162,7 +162,7 @@ impl Watch {
         let router = self.database.router();
         let deadline = router.deadline(self.database.timeout());
         let (mut source, states, snapshot) = loop {
-            let (source, states, moment) = Source::at_moment(&self.database).await?;
+            let (source, states, moment) = FeedSource::at_moment(&self.database).await?;
             if !matches!(self.start, Start::Snapshot) {
                 break (source, states, None);
             }
@@ -202,7 +202,7 @@ impl Watch {
         let mut find = if self.is_strict { find.strict() } else { find };
         find.is_feed_snapshot = true;
         let time = self.database.router().env().now();
-        let cursor = Source::in_turn(&self.database, find.into_future()).await;
+        let cursor = FeedSource::in_turn(&self.database, find.into_future()).await;
         Ok(SnapshotScan { cursor: cursor.map_err(moment_lost)?.without_rerun(), time, reserved })
     }
 
@@ -212,7 +212,7 @@ impl Watch {
         token.check_name(database.name())?;
         let deadline = database.router().deadline(database.timeout());
         let resumed = database.router().with_route(database.name(), deadline, |route| async move {
-            let mut source = Source::new(database, route.info.id, token.feed);
+            let mut source = FeedSource::new(database, route.info.id, token.feed);
             source.wanted = wanted.clone();
             source.is_live = self.is_live;
             let (source, shards) = source.at_token(&route, token);
@@ -224,7 +224,7 @@ impl Watch {
                 database.router().ask_shard(*shard, call, deadline)
             };
             let checks: Vec<_> = shards.iter().zip(&token.stamps).map(check).collect();
-            match Source::in_turn(database, try_join_all(checks)).await {
+            match FeedSource::in_turn(database, try_join_all(checks)).await {
                 // The token may be of a layout that this client does not know yet.
                 Err(refusal @ (Error::FeedGap { .. } | Error::FeedOff { .. })) => {
                     let present = database.router().fetch_route(database.name(), deadline).await;
@@ -256,7 +256,7 @@ impl IntoFuture for Watch {
 #[inline(never)]
 fn token_of_now(database: Database) -> BoxFuture<'static, Result<String>> {
     Box::pin(async move {
-        let (source, states, _) = Source::at_moment(&database).await?;
+        let (source, states, _) = FeedSource::at_moment(&database).await?;
         Ok(source.end_of(&states).to_text())
     })
 }

@@ -21,9 +21,9 @@ use crate::types::{ClientId, GroupId, LogIndex, RequestId};
 
 /// The numbering of one client.
 #[derive(Clone)]
-pub(crate) struct Session(Arc<Shared>);
+pub(crate) struct Session(Arc<SessionCore>);
 
-struct Shared {
+struct SessionCore {
     client: ClientId,
     groups: Mutex<SortedMap<GroupId, Group>, rank::Session>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Ticket {
 impl Session {
     pub(crate) fn new(env: &Env) -> Session {
         let client = ClientId(env.random_u64());
-        Session(Arc::new(Shared { client, groups: Mutex::default() }))
+        Session(Arc::new(SessionCore { client, groups: Mutex::default() }))
     }
 
     /// The random number of this client.

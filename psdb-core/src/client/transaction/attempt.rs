@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::state::End;
-use super::{Handle, Shared, Transaction};
+use super::{AttemptCore, Handle, Transaction};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result};
 
@@ -87,7 +87,7 @@ impl Attempt {
             }
 
             // Holds make most pauses needless.
-            let Shared { attempt, limit, client, .. } = &*transaction.0;
+            let AttemptCore { attempt, limit, client, .. } = &*transaction.0;
             if *attempt >= 3 {
                 let env = client.router.env();
                 let most = (Duration::from_millis(1) * 2_u32.pow((*attempt).min(8))).min(MAX_PAUSE);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 
-use super::state::{End, State};
+use super::state::{AttemptState, End};
 use super::{Name, Transaction};
 use crate::client::route::read_locks::ReadLock;
 use crate::client::route::router::Router;
@@ -165,7 +165,7 @@ impl Name {
 }
 
 fn parts_of(
-    state: &mut State,
+    state: &mut AttemptState,
     id: TransactionId,
     receipt: Option<(ShardId, Receipt)>,
 ) -> SortedMap<ShardId, TransactionPart> {

@@ -39,7 +39,7 @@ use crate::env::{Instant, Wait as _};
 use crate::protocol::{TransactionRequest, shard_calls};
 use crate::types::{Error, Limits, Result, ShardId};
 use holds::Took;
-use state::{End, State};
+use state::{AttemptState, End};
 
 pub use attempt::Attempt;
 pub(crate) use each::Overwrite;
@@ -55,7 +55,7 @@ const REDEFINED: &str = "the constraints of one of its databases have changed";
 ///
 /// [`Client::transaction`] runs a closure with one, and [`Client::begin`] returns one.
 #[derive(Clone)]
-pub struct Transaction(Arc<Shared>, Handle);
+pub struct Transaction(Arc<AttemptCore>, Handle);
 
 /// Who has a clone of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ enum Handle {
 /// The turn of a call; `None` inside a call that has it already.
 type Turn<'a> = Option<tokio::sync::MutexGuard<'a, ()>>;
 
-struct Shared {
+struct AttemptCore {
     /// Outside any scope, and without the idempotency key.
     client: Client,
     name: Option<Name>,
@@ -82,7 +82,7 @@ struct Shared {
     took: Took,
     holder: u64,
     turn: tokio::sync::Mutex<()>,
-    state: Mutex<State, rank::TransactionState>,
+    state: Mutex<AttemptState, rank::TransactionState>,
 }
 
 impl std::fmt::Debug for Transaction {
@@ -203,7 +203,7 @@ impl Client {
             name,
             (0, Took::default()),
             (limit, self.router.deadline(limit)),
-            State::default(),
+            AttemptState::default(),
         )
     }
 }
@@ -237,12 +237,12 @@ impl Transaction {
         name: Option<Name>,
         (attempt, took): (u32, Took),
         limit: (Duration, Instant),
-        mut state: State,
+        mut state: AttemptState,
     ) -> Transaction {
         state.began = Some(client.router.env().instant());
         let (holder, state) = (client.router.env().random_u64(), Mutex::new(state));
         let turn = tokio::sync::Mutex::default();
-        let shared = Shared { client, name, attempt, limit, took, holder, turn, state };
+        let shared = AttemptCore { client, name, attempt, limit, took, holder, turn, state };
         Transaction(Arc::new(shared), Handle::Owner)
     }
 
@@ -304,8 +304,8 @@ impl Transaction {
     }
 
     fn next_attempt(&self, limit: (Duration, Instant)) -> Transaction {
-        let Shared { client, name, attempt, state, .. } = &*self.0;
-        let mut next = State::default();
+        let AttemptCore { client, name, attempt, state, .. } = &*self.0;
+        let mut next = AttemptState::default();
         let now = client.router.env().instant();
         let took = {
             let state = state.lock();
@@ -353,7 +353,7 @@ impl Transaction {
     }
 
     async fn prepare_attempt(&self) -> Result<()> {
-        let Shared { name, attempt, holder, took, .. } = *self.0;
+        let AttemptCore { name, attempt, holder, took, .. } = *self.0;
         let (router, deadline) = (self.router(), self.next_deadline());
         if name.is_some_and(|name| name.key.is_retry()) {
             self.check_name().await.map_err(|error| self.fail(error))?;
@@ -439,7 +439,7 @@ impl Transaction {
     }
 }
 
-impl Shared {
+impl AttemptCore {
     fn release(&self, held: Vec<ShardId>) {
         for shard in held {
             self.client.router.notify(
@@ -451,7 +451,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for AttemptCore {
     fn drop(&mut self) {
         let held = std::mem::take(&mut self.state.get_mut().held);
         self.release(held);

@@ -85,7 +85,7 @@ impl Write {
 
 /// One attempt.
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct AttemptState {
     pub(super) end: Option<End>,
     /// Whether it has taken its holds.
     pub(super) has_begun: bool,
@@ -115,7 +115,7 @@ pub(super) struct State {
     pub(super) own_values: SortedMap<(DatabaseId, u64), OwnValues>,
 }
 
-impl State {
+impl AttemptState {
     /// The document as the transaction shows it, if that is known without a request.
     pub(super) fn get(&self, key: &Key) -> Option<&Option<EncodedDocument>> {
         let written = self.writes.get(key).map(|write| &write.after);
@@ -195,7 +195,7 @@ impl State {
 
     /// Ends the attempt and frees its documents. Returns the shards on which it may have a hold.
     pub(super) fn finish(&mut self, end: End) -> Vec<ShardId> {
-        let State { mut touched, held, seen, writes, began, .. } = std::mem::take(self);
+        let AttemptState { mut touched, held, seen, writes, began, .. } = std::mem::take(self);
         self.began = began;
         if let End::Failed(Error::TransactionConflict { .. })
         | End::Committed(Err(Error::TransactionConflict { .. })) = end

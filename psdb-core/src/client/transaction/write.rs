@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::Transaction;
-use super::state::{Origin, State, Write};
+use super::state::{AttemptState, Origin, Write};
 use crate::client::database::{Database, shard_of};
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::{Inserted, Updated};
@@ -205,7 +205,9 @@ impl Transaction {
         while let Some(document) = matches.next().await.transpose()? {
             bytes += document.encoded().bytes().len();
             found.push((document.id().clone(), Some(document.encoded().clone())));
-            State::default().check_limits(found.len(), bytes).map_err(|limit| self.fail(limit))?;
+            AttemptState::default()
+                .check_limits(found.len(), bytes)
+                .map_err(|limit| self.fail(limit))?;
         }
         self.change_all(database, found, editing, matches.skipped()).await
     }
@@ -223,7 +225,9 @@ impl Transaction {
         let mut keep = |_, document: EncodedDocument| {
             bytes += document.bytes().len();
             documents.push(document);
-            State::default().check_limits(documents.len(), bytes).map_err(|limit| self.fail(limit))
+            AttemptState::default()
+                .check_limits(documents.len(), bytes)
+                .map_err(|limit| self.fail(limit))
         };
         {
             let _turn = self.turn().await?;
@@ -296,7 +300,7 @@ impl Transaction {
                         all.push(planned);
                     }
                 }
-                State::default().check_limits(all.len(), bytes)?;
+                AttemptState::default().check_limits(all.len(), bytes)?;
             }
             Ok(all)
         };

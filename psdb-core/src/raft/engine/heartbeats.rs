@@ -26,10 +26,10 @@ use crate::sorted::SortedMap;
 
 /// The heartbeats of one process. Clones are the same.
 #[derive(Clone, Default)]
-pub(crate) struct HeartbeatTimer(Arc<Shared>);
+pub(crate) struct HeartbeatTimer(Arc<HeartbeatsCore>);
 
 #[derive(Default)]
-struct Shared {
+struct HeartbeatsCore {
     last: AtomicU64,
     intervals: Mutex<SortedMap<Duration, IntervalGroups>, rank::Beats>,
 }

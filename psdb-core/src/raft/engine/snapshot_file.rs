@@ -184,7 +184,8 @@ impl SnapshotFile {
         load: impl FnOnce(&mut dyn Read) -> T,
     ) -> io::Result<(SnapshotMeta, T)> {
         self.verify()?;
-        let mut source = Source { file: &*self.file, at: 0, end: self.length - TRAILER_BYTES };
+        let mut source =
+            FilePartReader { file: &*self.file, at: 0, end: self.length - TRAILER_BYTES };
         let meta = read_meta(&mut source)?;
         let mut body = io::BufReader::with_capacity(BUFFER_BYTES, source);
         let value = load(&mut body);
@@ -194,7 +195,11 @@ impl SnapshotFile {
     /// Verifies the whole file and returns its meta data.
     pub(crate) fn verified_meta(&self) -> io::Result<SnapshotMeta> {
         self.verify()?;
-        read_meta(&mut Source { file: &*self.file, at: 0, end: self.length - TRAILER_BYTES })
+        read_meta(&mut FilePartReader {
+            file: &*self.file,
+            at: 0,
+            end: self.length - TRAILER_BYTES,
+        })
     }
 
     /// Reads the whole file once and verifies its checksum.
@@ -205,7 +210,7 @@ impl SnapshotFile {
         }
 
         let mut crc = crc32fast::Hasher::new();
-        let mut source = Source { file: &*self.file, at: 0, end: self.length - 4 };
+        let mut source = FilePartReader { file: &*self.file, at: 0, end: self.length - 4 };
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             match source.read(&mut buffer)? {
@@ -215,7 +220,7 @@ impl SnapshotFile {
         }
 
         let mut stored = [0; 4];
-        Source { file: &*self.file, at: self.length - 4, end: self.length }
+        FilePartReader { file: &*self.file, at: self.length - 4, end: self.length }
             .read_exact(&mut stored)?;
         if crc.finalize() != u32::from_le_bytes(stored) {
             return Err(damaged("the checksum does not match"));
@@ -224,7 +229,7 @@ impl SnapshotFile {
     }
 }
 
-fn read_meta(source: &mut Source<'_>) -> io::Result<SnapshotMeta> {
+fn read_meta(source: &mut FilePartReader<'_>) -> io::Result<SnapshotMeta> {
     let mut magic = [0; 8];
     source.read_exact(&mut magic)?;
     if &magic != MAGIC {
@@ -287,13 +292,13 @@ impl Write for Sink {
 }
 
 /// A reader over a part of a file.
-struct Source<'a> {
+struct FilePartReader<'a> {
     file: &'a dyn File,
     at: u64,
     end: u64,
 }
 
-impl Read for Source<'_> {
+impl Read for FilePartReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let left = usize::try_from(self.end - self.at).unwrap_or(usize::MAX);
         let wanted = buffer.len().min(left);

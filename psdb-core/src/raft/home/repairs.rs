@@ -22,10 +22,10 @@ const SCRUB_BYTES_PER_SECOND: u64 = 4 << 20;
 
 /// The damage and the repairs of one node. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Repairs(Arc<Shared>);
+pub struct Repairs(Arc<RepairsCore>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct RepairsCore {
     record: watch::Sender<Record>,
     scrub_turn: Turn<()>,
     log_suspicion: Notify,

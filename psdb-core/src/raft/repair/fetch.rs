@@ -43,7 +43,7 @@ pub(super) type Attempt<T> = Result<T, String>;
 
 /// The sending half, one for each replica.
 #[derive(Default)]
-pub(super) struct Source(Mutex<Option<Offer>>);
+pub(super) struct RepairSender(Mutex<Option<Offer>>);
 
 /// The file of one transfer. Its task removes it.
 struct Offer {
@@ -53,7 +53,7 @@ struct Offer {
     task: Task<()>,
 }
 
-impl Source {
+impl RepairSender {
     /// Answers a request of a damaged replica.
     pub(super) async fn serve(
         &self,

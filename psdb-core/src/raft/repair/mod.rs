@@ -46,7 +46,7 @@ use crate::raft::state::machine::MachineKind;
 use crate::storage::store::ScrubPosition;
 use crate::storage::{PAGE_BYTES, StorageError, Wal};
 use crate::types::{Address, Error, NodeId};
-use fetch::{Fetcher, Source, text};
+use fetch::{Fetcher, RepairSender, text};
 use health::{Peer, Verdict, examine, judge};
 
 /// How many pages one step of a scrub reads.
@@ -67,7 +67,7 @@ const SUCCESSOR_TIMEOUTS: u32 = 3;
 /// The repair of one replica.
 pub(super) struct Repair {
     repairer: Arc<Repairer>,
-    source: Source,
+    source: RepairSender,
     _task: Task<()>,
 }
 
@@ -111,7 +111,7 @@ impl Repair {
         });
         home.begin_log_scrub();
         let task = options.env.spawn(repairer.clone().run());
-        Repair { repairer, source: Source::default(), _task: task }
+        Repair { repairer, source: RepairSender::default(), _task: task }
     }
 
     /// Returns this replica's report to another one.

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use crate::codec::document::{EncodedDocument, ValueRef};
 use crate::protocol::{IndexDefinition, IndexState, WriteOp, Written};
-use crate::query::{Direction, Source};
+use crate::query::{Direction, QuerySource};
 use crate::raft::Position;
 use crate::shard::testing::{TestShard, entries};
 use crate::shard::{Command, DatabaseView, Response, ShardView};

@@ -3,7 +3,7 @@
 
 use crate::codec::document::EncodedDocument;
 use crate::protocol::{IndexDefinition, IndexState, WriteOp};
-use crate::query::{Direction, Source};
+use crate::query::{Direction, QuerySource};
 use crate::raft::Position;
 use crate::shard::Command;
 use crate::shard::testing::{TestShard, entries};

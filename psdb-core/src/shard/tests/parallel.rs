@@ -10,7 +10,7 @@ use crate::query::pipeline::{
     Compiled, End, PipelineSpec, Reducer, ShardPart, Step, Summary, Surroundings, value_of,
 };
 use crate::query::{
-    Aggregate, Execution, Meter, Program, Programs, Source, count_within, id_of, lambda,
+    Aggregate, Execution, Meter, Program, Programs, QuerySource, count_within, id_of, lambda,
 };
 use crate::raft::Position;
 use crate::shard::testing::TestShard;

@@ -36,7 +36,7 @@ use crate::worker::Worker;
 use crate::worker::read::fast_path::run_fast;
 use crate::worker::read::feed;
 use crate::worker::service::Answer;
-use crate::worker::write::intent_wait::{IntentWait, State, reads_of};
+use crate::worker::write::intent_wait::{IndexedView, IntentWait, reads_of};
 use crate::worker::write::many::documents_per_entry;
 use crate::worker::write::wait_queues::WaitQueues;
 
@@ -171,7 +171,7 @@ impl Expiry {
         request: &ShardEnvelope,
         caller: Caller,
         timeout: Duration,
-    ) -> Answer<State> {
+    ) -> Answer<IndexedView> {
         // A prepared transaction may write a document that is due, or make one live longer.
         let reads = || reads_of(request);
         let state = self.intents.state_without_intents(shard, replica, &reads, timeout).await?;

@@ -24,7 +24,7 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 const WAITS_WITHOUT_HOLD: u32 = 2;
 
 /// The state of a replica, with its last entry.
-pub(in crate::worker) type State = (LogIndex, ShardView);
+pub(in crate::worker) type IndexedView = (LogIndex, ShardView);
 
 /// The documents that the answer to a request depends on.
 pub(in crate::worker) fn reads_of(request: &ShardEnvelope) -> Vec<Reads> {
@@ -58,7 +58,7 @@ impl IntentWait {
         replica: &Group<Shard>,
         reads: &(dyn Fn() -> Vec<Reads> + Sync),
         timeout: Duration,
-    ) -> Answer<State> {
+    ) -> Answer<IndexedView> {
         let state = replica.whole_state_at()?;
         if state.1.intents().is_empty() || is_planted(PlantedBug::ReadsDoNotWait) {
             return Ok(state);
@@ -70,10 +70,10 @@ impl IntentWait {
         &self,
         shard: ShardId,
         replica: &Group<Shard>,
-        mut state: State,
+        mut state: IndexedView,
         reads: ReadSet,
         timeout: Duration,
-    ) -> Answer<State> {
+    ) -> Answer<IndexedView> {
         let deadline = self.end_of_wait(timeout);
         let (mut waits, mut _hold) = (0, None);
         while let Some(record) = writer_of(&state.1, &reads) {
@@ -119,7 +119,7 @@ impl IntentWait {
         replica: &Group<Shard>,
         record: LogIndex,
         deadline: Instant,
-    ) -> Answer<State> {
+    ) -> Answer<IndexedView> {
         let mut status = replica.watch();
         loop {
             let (applied, state) = replica.whole_state_at()?;

@@ -15,12 +15,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Lets the writes and syncs of some files pass one at a time while it is shut.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
-    state: Mutex<State>,
+    state: Mutex<GateState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct GateState {
     is_shut: bool,
     /// How many operations wait at the gate.
     waiting: usize,
@@ -60,7 +60,7 @@ impl Gate {
         self.changed.notify_all();
 
         // Wait until the operation has passed. Otherwise the next call would count it again.
-        let is_there = |state: &mut State| state.permits > 0 && state.waiting >= waiting;
+        let is_there = |state: &mut GateState| state.permits > 0 && state.waiting >= waiting;
         self.changed.wait_while_for(&mut state, is_there, TIMEOUT);
     }
 

@@ -12,12 +12,12 @@ use super::{Web, start};
 const EVENTS: &str = "Accept: text/event-stream";
 
 /// An answer that is read line by line. HTTP/1.0 has no chunks.
-struct Source(Lines<BufReader<TcpStream>>);
+struct EventLines(Lines<BufReader<TcpStream>>);
 
-impl Source {
-    async fn open(web: &Web, query: &str, headers: &[&str]) -> Source {
+impl EventLines {
+    async fn open(web: &Web, query: &str, headers: &[&str]) -> EventLines {
         let stream = web.begin(&format!("GET DB/changes?{query} HTTP/1.0"), headers, 0).await;
-        let mut source = Source(BufReader::new(stream).lines());
+        let mut source = EventLines(BufReader::new(stream).lines());
         let head = source.paragraph().await;
         let is_events = head.contains(&"content-type: text/event-stream".to_owned());
         assert!(head[0].contains(" 200 ") && is_events == headers.contains(&EVENTS), "{head:?}");
@@ -63,7 +63,7 @@ async fn a_browser_gets_whole_transactions_and_continues_after_the_last() {
     web.json("PUT DB/feed", "").await;
     web.json("PUT DB/documents/a", r#"{"text": "two\n\nlines"}"#).await;
 
-    let mut source = Source::open(&web, "snapshot=true", &[EVENTS]).await;
+    let mut source = EventLines::open(&web, "snapshot=true", &[EVENTS]).await;
     let first = source.event_with("/token").await;
     assert_eq!(first, json!({"events": [], "token": "", "begins_snapshot": true}));
     assert_eq!(source.event_with("/events/0").await["events"][0]["after"]["text"], "two\n\nlines");
@@ -77,13 +77,13 @@ async fn a_browser_gets_whole_transactions_and_continues_after_the_last() {
     web.json("DELETE DB/documents/a", "").await;
     let last = format!("Last-Event-ID: {}", batch["token"].as_str().expect("a token"));
     for query in ["snapshot=true", "since=10m", "after=old", "live=true"] {
-        let mut again = Source::open(&web, query, &[EVENTS, &last]).await;
+        let mut again = EventLines::open(&web, query, &[EVENTS, &last]).await;
         assert_eq!(again.event_with("/token").await["begins_snapshot"], false, "{query}");
         let kind = if query == "live=true" { "leave" } else { "delete" };
         assert_eq!(again.event_with("/events/0").await["events"][0]["kind"], kind, "{query}");
     }
 
-    let mut lines = Source::open(&web, "", &[]).await;
+    let mut lines = EventLines::open(&web, "", &[]).await;
     assert_eq!(parsed(&lines.line().await)["batch"]["events"], json!([]));
     let brief = web.json("GET DB/changes?timeout=300ms", "").await;
     assert_eq!(brief.last()["error"]["code"], "DEADLINE_EXCEEDED");
@@ -209,7 +209,7 @@ async fn only_a_browser_that_connects_again_gets_200_after_a_gap() {
 
     let resumed = &format!("Last-Event-ID: {token}");
     let mut live =
-        Source::open(&web, &format!("live=true&after={token}"), &[EVENTS, resumed]).await;
+        EventLines::open(&web, &format!("live=true&after={token}"), &[EVENTS, resumed]).await;
     assert!(live.line().await.contains(r#""begins_snapshot":true"#));
     let plain = web.send("GET DB/changes", &[EVENTS, resumed], "").await;
     assert!(plain.status == 200 && plain.body.starts_with("event: failure"), "{plain:?}");

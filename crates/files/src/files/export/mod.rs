@@ -52,13 +52,13 @@ const REPORTED_DOCUMENTS: u64 = 1_000;
 #[must_use = "an export does nothing until it has a target"]
 pub struct Export<'a> {
     documents: Documents,
-    source: Source,
+    source: ExportSource,
     options: ExportOptions,
     on_progress: Box<dyn FnMut(ExportProgress) + Send + 'a>,
 }
 
 /// What is exported.
-enum Source {
+enum ExportSource {
     Query(QuerySpec),
     Pipeline(PipelineSpec),
 }
@@ -85,7 +85,7 @@ impl<'a> Export<'a> {
     pub fn of(documents: &Documents) -> Export<'a> {
         Export {
             documents: documents.clone(),
-            source: Source::Query(QuerySpec::default()),
+            source: ExportSource::Query(QuerySpec::default()),
             options: ExportOptions::default(),
             on_progress: Box::new(drop),
         }
@@ -94,13 +94,13 @@ impl<'a> Export<'a> {
     /// Exports the results of a query instead. In CSV and Parquet, a result that is no object has
     /// the column `value`.
     pub fn query(self, query: QuerySpec) -> Export<'a> {
-        Export { source: Source::Query(query), ..self }
+        Export { source: ExportSource::Query(query), ..self }
     }
 
     /// Exports the results of a pipeline instead, like those of a query. For CSV and Parquet they
     /// need room in the temporary directory too.
     pub fn pipeline(self, pipeline: PipelineSpec) -> Export<'a> {
-        Export { source: Source::Pipeline(pipeline), ..self }
+        Export { source: ExportSource::Pipeline(pipeline), ..self }
     }
 
     /// Sets all options.
@@ -150,7 +150,7 @@ impl<'a> Export<'a> {
         };
 
         let mut rows = self.run().await?;
-        let results = if let Source::Pipeline(_) = self.source {
+        let results = if let ExportSource::Pipeline(_) = self.source {
             let mut file = BufWriter::new(Spool::create().map_err(not_kept)?);
             self.survey(&mut rows, &mut survey, |json| writeln!(file, "{json}")).await?;
             let file = file.into_inner().map_err(|error| not_kept(error.into()))?;
@@ -165,8 +165,8 @@ impl<'a> Export<'a> {
 
     async fn run(&mut self) -> crate::Result<Rows> {
         match &self.source {
-            Source::Query(query) => self.documents.find(query.clone()).await,
-            Source::Pipeline(pipeline) => self.documents.pipeline(pipeline.clone()).await,
+            ExportSource::Query(query) => self.documents.find(query.clone()).await,
+            ExportSource::Pipeline(pipeline) => self.documents.pipeline(pipeline.clone()).await,
         }
     }
 

@@ -85,7 +85,7 @@ const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// ```
 #[must_use = "an import does nothing until it runs"]
 pub struct Import<'a> {
-    source: Source,
+    source: ImportSource,
     options: ImportOptions,
     on_event: OnEvent<'a>,
     stop: StopSignal<'a>,
@@ -93,7 +93,7 @@ pub struct Import<'a> {
     room: ImportRoom,
 }
 
-enum Source {
+enum ImportSource {
     Path(PathBuf),
     /// Any other number of files than one.
     Paths(Vec<PathBuf>),
@@ -103,7 +103,7 @@ enum Source {
 impl<'a> Import<'a> {
     /// An import of a file, a named pipe, or a directory of `mongodump`.
     pub fn from_path(path: impl Into<PathBuf>) -> Import<'a> {
-        Import::new(Source::Path(path.into()))
+        Import::new(ImportSource::Path(path.into()))
     }
 
     /// One import of several files, in this order. A column of their tables has one type in all.
@@ -130,7 +130,7 @@ impl<'a> Import<'a> {
     pub fn from_paths(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Import<'a> {
         match <[PathBuf; 1]>::try_from(paths.into_iter().map(Into::into).collect::<Vec<_>>()) {
             Ok([only]) => Import::from_path(only),
-            Err(paths) => Import::new(Source::Paths(paths)),
+            Err(paths) => Import::new(ImportSource::Paths(paths)),
         }
     }
 
@@ -147,10 +147,10 @@ impl<'a> Import<'a> {
     ///
     /// After an early end, the thread drops `reader` when its current read returns.
     pub fn from_reader(reader: impl Read + Send + 'static) -> Import<'a> {
-        Import::new(Source::Reader(Box::new(reader)))
+        Import::new(ImportSource::Reader(Box::new(reader)))
     }
 
-    fn new(source: Source) -> Import<'a> {
+    fn new(source: ImportSource) -> Import<'a> {
         let stop = StopSignal::when(std::future::pending());
         Import {
             source,
@@ -327,7 +327,7 @@ async fn store_all(
     }
 }
 
-impl Source {
+impl ImportSource {
     /// Checks the options, and opens the source.
     async fn open(
         self,
@@ -335,13 +335,13 @@ impl Source {
         report: &mut ImportTally<'_>,
     ) -> Result<(ImportInput, ImportOptions), FileError> {
         let path = match self {
-            Source::Reader(reader) => {
+            ImportSource::Reader(reader) => {
                 return Ok((ImportInput::Pipe(reader), options.checked(None)?));
             }
-            Source::Paths(paths) if paths.is_empty() => {
+            ImportSource::Paths(paths) if paths.is_empty() => {
                 return Err(FileError::Options("an import needs at least one file".into()));
             }
-            Source::Paths(paths) => {
+            ImportSource::Paths(paths) => {
                 report.files.clone_from(&paths);
                 let mut files = Vec::with_capacity(paths.len());
                 for (position, path) in paths.into_iter().enumerate() {
@@ -351,7 +351,7 @@ impl Source {
                 }
                 return Ok((ImportInput::Files(files), options.clone()));
             }
-            Source::Path(path) => path,
+            ImportSource::Path(path) => path,
         };
         let options = options.checked(Some(&path))?;
         // Opening a named pipe waits for its writer.

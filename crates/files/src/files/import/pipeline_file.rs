@@ -8,7 +8,7 @@ use futures_util::stream::{once, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use super::report::ImportTally;
-use super::{ImportEvent, ImportOptions, Reader, Source};
+use super::{ImportEvent, ImportOptions, ImportSource, Reader};
 use crate::client::ResultStream;
 use crate::files::document::ImportedDocument;
 use crate::files::room::ImportRoom;
@@ -115,7 +115,7 @@ fn source(
     paths: Option<&[PathBuf]>,
     mut options: ImportOptions,
     was_read: bool,
-) -> io::Result<(Source, ImportOptions)> {
+) -> io::Result<(ImportSource, ImportOptions)> {
     let is_pipe = |path: &PathBuf| path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
     if was_read && paths.is_none_or(|paths| paths.iter().any(is_pipe)) {
         return Err(io::Error::other("a pipe can be read only once; save it in a file first"));
@@ -125,8 +125,8 @@ fn source(
         Some([only]) if is_pipe(only) && only.extension().is_none() => {
             Box::new(std::fs::File::open(only)?)
         }
-        Some([only]) => return Ok((Source::Path(only.clone()), options)),
-        Some(several) => return Ok((Source::Paths(several.to_vec()), options)),
+        Some([only]) => return Ok((ImportSource::Path(only.clone()), options)),
+        Some(several) => return Ok((ImportSource::Paths(several.to_vec()), options)),
     };
 
     let mut first = Vec::new();
@@ -136,7 +136,7 @@ fn source(
     if !is_json && !MAGIC.iter().any(|magic| first.starts_with(magic)) {
         options.format.get_or_insert(FileFormat::Csv);
     }
-    Ok((Source::Reader(Box::new(Cursor::new(first).chain(pipe))), options))
+    Ok((ImportSource::Reader(Box::new(Cursor::new(first).chain(pipe))), options))
 }
 
 /// A document with its id, if it has one, as its first field.

@@ -36,7 +36,7 @@ pub(crate) struct JsonDocuments {
     window: ReadWindow,
     /// The number of the current line, from 1.
     line: u64,
-    state: State,
+    state: JsonPhase,
     /// Whether documents are known to be one on each line.
     has_whole_lines: bool,
     /// Whether the line has more than one document.
@@ -50,7 +50,7 @@ pub(crate) struct JsonDocuments {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum JsonPhase {
     /// Looks for the next array at the path.
     Search,
     /// Reads documents and arrays.
@@ -74,7 +74,7 @@ impl JsonDocuments {
         JsonDocuments {
             window,
             line: 1,
-            state: if path.is_some() { State::Search } else { State::Values },
+            state: if path.is_some() { JsonPhase::Search } else { JsonPhase::Values },
             has_whole_lines: is_by_line,
             is_packed: false,
             is_first: true,
@@ -100,27 +100,27 @@ impl JsonDocuments {
 
     fn read_record(&mut self) -> io::Result<Option<FileRecord>> {
         loop {
-            let next = if self.state == State::End { None } else { self.skip_spaces()? };
+            let next = if self.state == JsonPhase::End { None } else { self.skip_spaces()? };
             match (self.state, next) {
-                (State::Search, _) => {
+                (JsonPhase::Search, _) => {
                     if let Some(refused) = self.find_array()? {
                         return Ok(Some(refused));
                     }
                 }
-                (State::Elements { .. }, None) => {
+                (JsonPhase::Elements { .. }, None) => {
                     return Ok(Some(self.stop(self.line, "the array is not closed")));
                 }
-                (State::Elements { is_at_path }, Some(b']')) => {
+                (JsonPhase::Elements { is_at_path }, Some(b']')) => {
                     self.window.consume(1);
-                    self.state = if is_at_path { State::Search } else { State::Values };
+                    self.state = if is_at_path { JsonPhase::Search } else { JsonPhase::Values };
                 }
-                (State::Elements { .. }, Some(_)) => return self.element().map(Some),
-                (State::End, _) | (State::Values, None) => return Ok(None),
-                (State::Values, Some(b'[')) => {
+                (JsonPhase::Elements { .. }, Some(_)) => return self.element().map(Some),
+                (JsonPhase::End, _) | (JsonPhase::Values, None) => return Ok(None),
+                (JsonPhase::Values, Some(b'[')) => {
                     self.window.consume(1);
-                    self.state = State::Elements { is_at_path: false };
+                    self.state = JsonPhase::Elements { is_at_path: false };
                 }
-                (State::Values, Some(_)) => return self.value().map(Some),
+                (JsonPhase::Values, Some(_)) => return self.value().map(Some),
             }
         }
     }
@@ -342,12 +342,12 @@ impl JsonDocuments {
     fn look_for_wrapper(&mut self, length: usize) {
         let text = &self.window.bytes()[..length];
         match (self.state, path::of_wrapper(text)) {
-            (State::Elements { is_at_path: true }, _) | (_, None) => {}
+            (JsonPhase::Elements { is_at_path: true }, _) | (_, None) => {}
             (_, Some(path)) if path::is_page(text) => self.remarks.add(format!(
                 "each page of results is one document; --path '{path}' imports each element of \
                  that array"
             )),
-            (state, path) => self.wrapped = path.filter(|_| state == State::Values),
+            (state, path) => self.wrapped = path.filter(|_| state == JsonPhase::Values),
         }
     }
 
@@ -358,7 +358,7 @@ impl JsonDocuments {
 
     /// Ends the reading with an error.
     fn stop(&mut self, line: u64, reason: &str) -> FileRecord {
-        self.state = State::End;
+        self.state = JsonPhase::End;
         FileRecord::new(line, Err(invalid(reason)))
     }
 }

@@ -8,7 +8,7 @@
 
 use std::io;
 
-use super::{Brackets, JsonDocuments, State};
+use super::{Brackets, JsonDocuments, JsonPhase};
 use crate::Limits;
 use crate::files::csv::notes::escaped;
 use crate::files::document_reader::{FileRecord, MAX_LINE_BYTES, invalid};
@@ -97,9 +97,9 @@ impl ArraySearch {
 impl JsonDocuments {
     /// Goes into the next array at the path, or to the end. Returns an error on the way.
     pub(super) fn find_array(&mut self) -> io::Result<Option<FileRecord>> {
-        while self.state == State::Search {
+        while self.state == JsonPhase::Search {
             match (self.search.levels.last().copied(), self.skip_spaces()?) {
-                (None, None) if self.search.line.is_some() => self.state = State::End,
+                (None, None) if self.search.line.is_some() => self.state = JsonPhase::End,
                 (None, Some(b'{' | b'[')) => {
                     self.search.begin_answer(self.line);
                     self.enter(0)?;
@@ -157,7 +157,7 @@ impl JsonDocuments {
             Some("") if is_array => {
                 *is_found = true;
                 self.window.consume(1);
-                self.state = State::Elements { is_at_path: true };
+                self.state = JsonPhase::Elements { is_at_path: true };
                 Ok(())
             }
             Some(rest) if rest.starts_with('.') => {

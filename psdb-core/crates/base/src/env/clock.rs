@@ -16,11 +16,11 @@ pub const SIMULATED_ORIGIN: Timestamp = Timestamp(1_767_225_600_000);
 /// A source of wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    source: Source,
+    source: TimeSource,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Source {
+enum TimeSource {
     System,
     Simulated { started: Instant },
 }
@@ -28,26 +28,26 @@ enum Source {
 impl Clock {
     /// The operating system's clock.
     pub fn system() -> Clock {
-        Clock { source: Source::System }
+        Clock { source: TimeSource::System }
     }
 
     /// A clock that shows [`SIMULATED_ORIGIN`] now and follows tokio's time.
     pub fn simulated() -> Clock {
-        Clock { source: Source::Simulated { started: Instant::now() } }
+        Clock { source: TimeSource::Simulated { started: Instant::now() } }
     }
 
     pub(super) fn is_simulated(&self) -> bool {
-        matches!(self.source, Source::Simulated { .. })
+        matches!(self.source, TimeSource::Simulated { .. })
     }
 
     /// The present time. If the system's clock is set before 1970, it is the beginning of 1970.
     pub fn now(&self) -> Timestamp {
         match self.source {
-            Source::System => {
+            TimeSource::System => {
                 let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
                 Timestamp(millis(since_epoch.unwrap_or_default()))
             }
-            Source::Simulated { started } => {
+            TimeSource::Simulated { started } => {
                 let elapsed = Instant::now().elapsed_since(started);
                 Timestamp(SIMULATED_ORIGIN.as_millis() + millis(elapsed))
             }

@@ -50,10 +50,10 @@ struct Borrower {
     runtime: RuntimeId,
     /// Wakes its home. Before this is set, the first poll there is still to come.
     home: OnceLock<Waker>,
-    state: Mutex<State, rank::BorrowingTask>,
+    state: Mutex<LendingPhase, rank::BorrowingTask>,
 }
 
-enum State {
+enum LendingPhase {
     Waiting(BoxFuture<'static, Packed>),
     /// A thread polls it. `is_due` says that another poll has to follow.
     Running {
@@ -144,7 +144,7 @@ impl Drop for Lender {
             borrower.wake_home();
         }
         for home in begun {
-            let has_ended = matches!(*home.0.state.lock(), State::Ended(_));
+            let has_ended = matches!(*home.0.state.lock(), LendingPhase::Ended(_));
             if !has_ended {
                 home.detach();
             }
@@ -165,11 +165,11 @@ impl Borrower {
             Err(panic) => Some(Err(panic)),
         };
         let has_ended = ended.is_some();
-        let next = ended.map_or(State::Waiting(future), State::Ended);
+        let next = ended.map_or(LendingPhase::Waiting(future), LendingPhase::Ended);
 
         // If its home has ended meanwhile, the future is dropped here, after the lock.
         let mut state = self.state.lock();
-        let State::Running { is_due } = *state else { return false };
+        let LendingPhase::Running { is_due } = *state else { return false };
         *state = next;
         drop(state);
         if is_due {
@@ -180,10 +180,10 @@ impl Borrower {
 
     fn take_future(&self) -> Option<BoxFuture<'static, Packed>> {
         let mut state = self.state.lock();
-        match std::mem::replace(&mut *state, State::Running { is_due: false }) {
-            State::Waiting(future) => return Some(future),
-            State::Running { .. } => *state = State::Running { is_due: true },
-            over @ (State::Ended(_) | State::Gone) => *state = over,
+        match std::mem::replace(&mut *state, LendingPhase::Running { is_due: false }) {
+            LendingPhase::Waiting(future) => return Some(future),
+            LendingPhase::Running { .. } => *state = LendingPhase::Running { is_due: true },
+            over @ (LendingPhase::Ended(_) | LendingPhase::Gone) => *state = over,
         }
         None
     }
@@ -215,7 +215,7 @@ impl Wake for Borrower {
 
 impl Home {
     fn new(future: BoxFuture<'static, Packed>) -> Home {
-        let state = Mutex::new(State::Waiting(future));
+        let state = Mutex::new(LendingPhase::Waiting(future));
         Home(Arc::new(Borrower { runtime: task::runtime_id(), home: OnceLock::new(), state }))
     }
 
@@ -233,8 +233,8 @@ impl Future for Home {
         self.0.step();
 
         let mut state = self.0.state.lock();
-        match std::mem::replace(&mut *state, State::Gone) {
-            State::Ended(ended) => {
+        match std::mem::replace(&mut *state, LendingPhase::Gone) {
+            LendingPhase::Ended(ended) => {
                 drop(state);
                 Poll::Ready(ended.unwrap_or_else(|panic| resume_unwind(panic)))
             }
@@ -248,7 +248,7 @@ impl Future for Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
-        let last = std::mem::replace(&mut *self.0.state.lock(), State::Gone);
+        let last = std::mem::replace(&mut *self.0.state.lock(), LendingPhase::Gone);
         drop(last);
     }
 }

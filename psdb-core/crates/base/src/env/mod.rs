@@ -128,7 +128,7 @@ const TRACE_END: usize = 40;
 /// ```
 #[derive(Clone)]
 pub struct Env {
-    shared: Arc<Shared>,
+    shared: Arc<EnvCore>,
     disk: Arc<dyn Disk>,
     work: Work,
     /// How many milliseconds the wall clock is ahead, for tests.
@@ -143,7 +143,7 @@ pub struct Env {
 }
 
 /// Shared by all clones of an `Env`.
-struct Shared {
+struct EnvCore {
     clock: Clock,
     random: SharedRandom,
     ids: UuidSource,
@@ -171,7 +171,7 @@ impl Env {
         let ids = UuidSource::default();
         let spill_limits = SharedLimits::new(blocks_inline);
         Env {
-            shared: Arc::new(Shared { clock, random, ids, trace, blocks_inline, spill_limits }),
+            shared: Arc::new(EnvCore { clock, random, ids, trace, blocks_inline, spill_limits }),
             disk: Arc::new(SimDisk::volatile()),
             work: Work::default(),
             ahead_millis: Arc::default(),

@@ -71,7 +71,7 @@ pub use lambda::Parameters;
 pub use program::Program;
 pub use program_cache::Programs;
 pub use source::{
-    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
+    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, QuerySource,
     SourceIndex,
 };
 pub use spec::QuerySpec;

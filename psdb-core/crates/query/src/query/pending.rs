@@ -10,7 +10,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::codec::EncodedDocument;
-use crate::query::{Direction, Documents, Ids, LookAtEntry, Source, SourceIndex};
+use crate::query::{Direction, Documents, Ids, LookAtEntry, QuerySource, SourceIndex};
 use crate::types::{DocumentId, IndexName, Result};
 
 /// Documents by id; `None` for one that will be deleted.
@@ -50,7 +50,7 @@ impl PendingDocuments {
     }
 }
 
-impl Source for PendingDocuments {
+impl QuerySource for PendingDocuments {
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a> {
         let after = after.map_or(Bound::Unbounded, |after| Bound::Excluded(after.clone()));
         let documents = self.0.range((after, Bound::Unbounded));

@@ -1,8 +1,8 @@
 //! The data that a query reads: one database on one shard, at one moment.
 //!
-//! The executor knows nothing about storage. Storage implements [`Source`] on a snapshot. A source
-//! returns owned documents. An [`EncodedDocument`] shares its bytes, so a source in memory only
-//! adds a reference, and a source on disk returns the bytes that it has just read.
+//! The executor knows nothing about storage. Storage implements [`QuerySource`] on a snapshot. A
+//! source returns owned documents. An [`EncodedDocument`] shares its bytes, so a source in memory
+//! only adds a reference, and a source on disk returns the bytes that it has just read.
 //!
 //! Invariants:
 //! 1. A source has the same documents as long as it exists.
@@ -34,7 +34,7 @@ pub type LookAtEntry<'l> = dyn FnMut(Entry<'_>) -> Result<ControlFlow<()>> + 'l;
 /// An iterator over the ids of the documents that index entries belong to.
 pub type Ids<'a> = Box<dyn Iterator<Item = Result<DocumentId>> + 'a>;
 
-/// How many documents [`Source::visit`] passes at once, unless a source has a better number.
+/// How many documents [`QuerySource::visit`] passes at once, unless a source has a better number.
 const DOCUMENTS_PER_VISIT: usize = 16;
 
 /// The direction in which entries are read.
@@ -86,7 +86,7 @@ pub trait Part: Send + Sync {
 }
 
 /// A snapshot of one database on one shard.
-pub trait Source: Send + 'static {
+pub trait QuerySource: Send + 'static {
     /// The documents in `_id` order, beginning after the id `after`.
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a>;
 
@@ -185,7 +185,7 @@ pub trait Source: Send + 'static {
     fn document(&self, id: &str) -> Result<Option<EncodedDocument>>;
 
     /// For the first of these ids, their documents if they are small and in memory. That takes less
-    /// time than [`Source::document`] for each, which finds the others.
+    /// time than [`QuerySource::document`] for each, which finds the others.
     fn documents_at_hand(&self, _ids: &[&str]) -> Vec<Option<EncodedDocument>> {
         Vec::new()
     }

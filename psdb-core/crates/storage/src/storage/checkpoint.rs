@@ -31,7 +31,7 @@ use super::freelist::PageSet;
 use super::page::{Kind, OVERFLOW_BYTES, Page, PageId, Pointer};
 use super::page_map::MapCopy;
 use super::pager::Pager;
-use super::store::{Catalog, EraGuard, Root, Shared, encode_catalog};
+use super::store::{Catalog, EraGuard, Root, StoreCore, encode_catalog};
 use super::superblock::{self, Chain, Superblock};
 
 /// There is a sync after this many pages (2 MiB), so that the last sync has little left to write.
@@ -51,7 +51,7 @@ pub struct CheckpointStats {
 /// A checkpoint that was begun and has to be written.
 #[must_use = "a checkpoint that is not written stops its store"]
 pub struct Checkpoint {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<StoreCore>,
     pub(super) generation: u64,
     pub(super) catalog: Catalog,
     /// Leaves and overflow pages that may be dirty, each with its birth.
@@ -191,7 +191,7 @@ impl Checkpoint {
     }
 }
 
-impl Shared {
+impl StoreCore {
     /// Writes a superblock durably. The newest one is durable before another is written.
     pub(super) fn write_superblock(&self, superblock: &Superblock) -> Result<(), StorageError> {
         let unconfirmed = {
@@ -244,7 +244,7 @@ impl fmt::Debug for Checkpoint {
 /// A copy of the newest superblock over the older one, for a file that has no room for a
 /// checkpoint. It takes no room, and frees the pages and the log of the older checkpoint.
 #[must_use = "nothing is copied until this is written"]
-pub struct Mirror(pub(super) Arc<Shared>);
+pub struct Mirror(pub(super) Arc<StoreCore>);
 
 impl Mirror {
     /// Writes the copy durably. Blocks. No checkpoint may be begun meanwhile.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Applier, CHANGES_WITHOUT_READS, LOCK_ATTEMPT_TIMEOUT, Shared, index_of};
+use super::{Applier, ApplierCore, CHANGES_WITHOUT_READS, LOCK_ATTEMPT_TIMEOUT, index_of};
 use crate::env::lending::is_thread_lent;
 use crate::raft::engine::{Entry, EntrySize as _, LogId};
 use crate::raft::state::give_back;
@@ -84,7 +84,7 @@ impl Applier {
     }
 }
 
-impl Shared {
+impl ApplierCore {
     /// Returns whether entries can probably be applied without waiting for the disk.
     pub(super) fn is_likely_in_memory(&self) -> bool {
         let unwritten = self.numbers.unwritten_pages.load(Ordering::Relaxed);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 
-use super::{Applier, Shared, index_of, public_error};
+use super::{Applier, ApplierCore, index_of, public_error};
 use crate::raft::engine::{LogId, SnapshotMeta};
 use crate::raft::state::compactor::closing::{compact_closed, shrink_in_memory};
 use crate::raft::state::pacer::Pacer;
@@ -90,7 +90,7 @@ impl Applier {
 }
 
 /// When dropped, ends the applying of entries and waits for the work on the page file.
-struct CloseOnDrop<'a>(&'a Shared);
+struct CloseOnDrop<'a>(&'a ApplierCore);
 
 impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
@@ -99,7 +99,7 @@ impl Drop for CloseOnDrop<'_> {
     }
 }
 
-impl Shared {
+impl ApplierCore {
     /// Writes the checkpoint that `freeze` returns, if it returns one. The caller has the turn.
     pub(super) fn checkpoint(&self, freeze: Freeze) -> Result<(), StateError> {
         let _guard = self.panic_guard.guard();

@@ -76,7 +76,7 @@ const CHANGES_WITHOUT_READS: u32 = 64;
 /// How long an async thread waits for a lock before it looks for another way.
 const LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1);
 
-struct Shared {
+struct ApplierCore {
     replica: RwLock<ReplicaState, rank::Replica>,
     /// The state from before the change that is under way, if that change may wait for the disk.
     earlier_state: Mutex<Option<(LogIndex, MachineView)>, rank::ShownState>,
@@ -193,7 +193,7 @@ struct FileUse<'a> {
 
 /// A group's state on this node.
 #[derive(Clone)]
-pub(crate) struct Applier(Arc<Shared>);
+pub(crate) struct Applier(Arc<ApplierCore>);
 
 impl Applier {
     /// Opens the group's page file at its last checkpoint, or begins with the first state.
@@ -234,7 +234,7 @@ impl Applier {
 
         let integrity = Arc::<Integrity>::default();
         integrity.begin_file(replica.trees());
-        Ok(Applier(Arc::new(Shared {
+        Ok(Applier(Arc::new(ApplierCore {
             integrity,
             passed: Arc::new(Turn::new(replica.applied())),
             log_hold: Arc::default(),
@@ -493,7 +493,7 @@ impl Applier {
     }
 }
 
-impl Shared {
+impl ApplierCore {
     /// Begins work on the page file. The caller holds the result until the work is done.
     fn begin_file_use(&self) -> Result<FileUse<'_>, StorageError> {
         // Only closing locks it for writing.

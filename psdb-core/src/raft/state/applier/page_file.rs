@@ -1,6 +1,6 @@
 //! Checks a replica's page file, and replaces it with a repaired copy or a received snapshot.
 
-use super::{Applier, Shared, index_of};
+use super::{Applier, ApplierCore, index_of};
 use crate::raft::engine::SnapshotMeta;
 use crate::raft::engine::snapshot_file::{SnapshotBody, Temporary};
 use crate::raft::state::replica::{NEW_FILE, ReplicaState};
@@ -75,7 +75,7 @@ impl Applier {
     }
 }
 
-impl Shared {
+impl ApplierCore {
     /// Returns whether the page file was deleted, and then wakes its repair. If the log is gone
     /// too, the node is being deleted on purpose, and nothing may be written again.
     pub(super) fn look_for_deletion(&self) -> bool {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::intent_wait::{IntentWait, State, writer_of};
+use super::intent_wait::{IndexedView, IntentWait, writer_of};
 use super::wait_queues::{WaitQueues, drain};
 use crate::env::Env;
 use crate::protocol::{
@@ -124,7 +124,7 @@ impl Transactions {
         Seen { since, reads }: Seen,
         request: Option<&ShardEnvelope>,
         timeout: Duration,
-    ) -> Answer<State> {
+    ) -> Answer<IndexedView> {
         check_reads(&reads)?;
         replica.read_barrier(timeout).await?;
         let state = match request {
@@ -194,7 +194,11 @@ impl Transactions {
 
 /// Keeps the changes after `state` for a transaction that reads it. Returns whether what the
 /// transaction has read before is unchanged in it.
-fn watch_reads((applied, state): &State, Seen { since, reads }: Seen, has_filters: bool) -> bool {
+fn watch_reads(
+    (applied, state): &IndexedView,
+    Seen { since, reads }: Seen,
+    has_filters: bool,
+) -> bool {
     state.recent().watch(*applied, has_filters);
     let reads = ReadSet::new(reads);
     writer_of(state, &reads).is_none() && state.recent().is_unchanged(&reads, since, *applied)

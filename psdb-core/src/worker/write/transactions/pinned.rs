@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::types::{DatabaseId, Error, Result, ShardId};
-use crate::worker::write::intent_wait::State;
+use crate::worker::write::intent_wait::IndexedView;
 
 /// How long an unused state is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -21,7 +21,7 @@ pub(in crate::worker) struct PinnedStates(
 );
 
 struct Pinned {
-    state: State,
+    state: IndexedView,
     /// Only these form a consistent snapshot with those of the other shards.
     databases: Vec<DatabaseId>,
     used: Instant,
@@ -32,10 +32,10 @@ impl PinnedStates {
     pub(super) fn pin(
         &self,
         key: (u64, ShardId),
-        (state, databases): (State, Vec<DatabaseId>),
+        (state, databases): (IndexedView, Vec<DatabaseId>),
         limit: usize,
         used: Instant,
-    ) -> Result<State> {
+    ) -> Result<IndexedView> {
         let mut all = self.0.lock();
         if all.len() >= limit {
             let what = format!("shard {} (snapshots)", key.1);
@@ -50,7 +50,7 @@ impl PinnedStates {
         key: (u64, ShardId),
         databases: &[DatabaseId],
         now: Instant,
-    ) -> Result<State> {
+    ) -> Result<IndexedView> {
         let mut all = self.0.lock();
         let has_all = |pinned: &&mut Pinned| {
             databases.iter().all(|database| pinned.databases.contains(database))

@@ -17,7 +17,7 @@ use crate::types::{Error, LogIndex, PlantedBug, ShardId, is_planted};
 use crate::worker::Core;
 use crate::worker::read::fast_path::run_fast;
 use crate::worker::service::{Answer, FIRST_BYTES, first_documents};
-use crate::worker::write::intent_wait::{State, reads_of};
+use crate::worker::write::intent_wait::{IndexedView, reads_of};
 
 impl Core {
     /// Answers a request of a transaction or a snapshot.
@@ -146,7 +146,7 @@ impl Core {
     async fn read_in(
         self: &Arc<Self>,
         (shard, replica): (ShardId, &Group<Shard>),
-        (since, state): State,
+        (since, state): IndexedView,
         read: Option<ShardEnvelope>,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {

@@ -51,11 +51,11 @@ pub(super) fn from_object<T: DeserializeOwned>(object: ObjectRef<'_>) -> Result<
 
 /// Builds a `T` from the value of the first field of an object, or from null if it has none.
 pub(super) fn from_first_field<T: DeserializeOwned>(object: ObjectRef<'_>) -> Result<T, DeError> {
-    T::deserialize(Source(if object.is_empty() { &[NULL] } else { object.unread(0).1 }))
+    T::deserialize(ValueDeserializer(if object.is_empty() { &[NULL] } else { object.unread(0).1 }))
 }
 
 /// The value at the beginning of these bytes.
-struct Source<'de>(&'de [u8]);
+struct ValueDeserializer<'de>(&'de [u8]);
 
 /// An object. The outermost one of a document has no tag.
 struct Object<'de>(ObjectRef<'de>);
@@ -86,7 +86,7 @@ impl<'de, I: ExactSizeIterator<Item = &'de [u8]>> de::SeqAccess<'de> for Element
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, DeError> {
-        self.0.next().map(|value| seed.deserialize(Source(value))).transpose()
+        self.0.next().map(|value| seed.deserialize(ValueDeserializer(value))).transpose()
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -117,7 +117,7 @@ impl<'de> de::MapAccess<'de> for Fields<'de> {
 
     #[inline]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, DeError> {
-        seed.deserialize(Source(self.value))
+        seed.deserialize(ValueDeserializer(self.value))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -185,7 +185,7 @@ impl<'de> de::Deserializer<'de> for Name<'de> {
     }
 }
 
-impl<'de> Source<'de> {
+impl<'de> ValueDeserializer<'de> {
     /// The object that this value is, if it is one.
     #[inline]
     fn object(&self) -> Option<Object<'de>> {
@@ -193,7 +193,7 @@ impl<'de> Source<'de> {
     }
 }
 
-impl<'de> de::Deserializer<'de> for Source<'de> {
+impl<'de> de::Deserializer<'de> for ValueDeserializer<'de> {
     type Error = DeError;
 
     #[inline]

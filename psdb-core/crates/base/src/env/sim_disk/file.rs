@@ -15,7 +15,7 @@ use rand::Rng;
 
 use super::directory::Node;
 use super::fault::Operation;
-use super::{SimDisk, State, no_power};
+use super::{SimDisk, SimDiskState, no_power};
 use crate::env::File;
 use crate::env::lock::{MutexGuard, rank};
 
@@ -48,13 +48,13 @@ impl SimFile {
         SimFile { disk, node, generation, writable }
     }
 
-    fn live_state(&self) -> io::Result<MutexGuard<'_, State, rank::SimDisk>> {
+    fn live_state(&self) -> io::Result<MutexGuard<'_, SimDiskState, rank::SimDisk>> {
         let state = self.disk.live_state()?;
         if state.generation == self.generation { Ok(state) } else { Err(no_power()) }
     }
 
     /// The largest length, up to `requested`, that the file can have on this disk.
-    fn possible_len(&self, state: &State, requested: u64) -> u64 {
+    fn possible_len(&self, state: &SimDiskState, requested: u64) -> u64 {
         let len = self.node.image.lock().len();
         if requested <= len {
             requested
@@ -63,7 +63,7 @@ impl SimFile {
         }
     }
 
-    fn writable_state(&self) -> io::Result<MutexGuard<'_, State, rank::SimDisk>> {
+    fn writable_state(&self) -> io::Result<MutexGuard<'_, SimDiskState, rank::SimDisk>> {
         if self.writable { self.live_state() } else { Err(io::ErrorKind::PermissionDenied.into()) }
     }
 }

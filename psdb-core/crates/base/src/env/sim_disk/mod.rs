@@ -74,18 +74,18 @@ use file::SimFile;
 /// ```
 #[derive(Clone)]
 pub struct SimDisk {
-    shared: Arc<Shared>,
+    shared: Arc<SimDiskCore>,
 }
 
 /// The files of a directory, each with its name and what it shows.
 type Files = Vec<(String, Vec<u8>)>;
 
-struct Shared {
+struct SimDiskCore {
     counters: Counters,
-    state: Mutex<State, rank::SimDisk>,
+    state: Mutex<SimDiskState, rank::SimDisk>,
 }
 
-struct State {
+struct SimDiskState {
     directories: SortedMap<PathBuf, Directory>,
     /// Each lock that is held.
     locks: Vec<(PathBuf, Sharing)>,
@@ -129,7 +129,7 @@ impl SimDisk {
 
     fn assemble(seed: u64, survives_power_loss: bool) -> SimDisk {
         let roots = ["", ".", "/"];
-        let state = State {
+        let state = SimDiskState {
             directories: roots.iter().map(|root| (root.into(), Directory::default())).collect(),
             locks: Vec::new(),
             faults: Faults::default(),
@@ -142,7 +142,7 @@ impl SimDisk {
             latency: Duration::ZERO,
             reads_until_damage: None,
         };
-        let shared = Shared { counters: Counters::default(), state: Mutex::new(state) };
+        let shared = SimDiskCore { counters: Counters::default(), state: Mutex::new(state) };
         SimDisk { shared: Arc::new(shared) }
     }
 
@@ -254,25 +254,25 @@ impl SimDisk {
         Ok(Box::new(LockGuard { disk: self.clone(), path: path.to_owned(), generation }))
     }
 
-    fn lock_state(&self) -> MutexGuard<'_, State, rank::SimDisk> {
+    fn lock_state(&self) -> MutexGuard<'_, SimDiskState, rank::SimDisk> {
         self.shared.state.lock()
     }
 
     /// The state for one operation, if the disk is on.
-    fn live_state(&self) -> io::Result<MutexGuard<'_, State, rank::SimDisk>> {
+    fn live_state(&self) -> io::Result<MutexGuard<'_, SimDiskState, rank::SimDisk>> {
         before_io();
         let state = self.lock_state();
         if state.off { Err(no_power()) } else { Ok(state) }
     }
 }
 
-impl State {
+impl SimDiskState {
     /// Performs an operation: calls `effect`, or `damage` if a planned fault makes it fail halfway.
     fn perform<T>(
         &mut self,
         operation: Operation,
-        effect: impl FnOnce(&mut State) -> io::Result<T>,
-        damage: impl FnOnce(&mut State),
+        effect: impl FnOnce(&mut SimDiskState) -> io::Result<T>,
+        damage: impl FnOnce(&mut SimDiskState),
     ) -> io::Result<T> {
         match self.faults.count(operation) {
             Verdict::Succeed => effect(self),
@@ -446,7 +446,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.live_state()?;
         self.shared.counters.count_sync();
-        let sync = |state: &mut State| {
+        let sync = |state: &mut SimDiskState| {
             let directory = state.directories.get_mut(path).ok_or(io::ErrorKind::NotFound)?;
             directory.sync();
             Ok(())

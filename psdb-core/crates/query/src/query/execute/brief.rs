@@ -10,7 +10,7 @@
 
 use super::executor::{Execution, Found, Skipped, count_within};
 use crate::query::plan::point;
-use crate::query::{Asked, ByPurpose, Meter, Program, Source};
+use crate::query::{Asked, ByPurpose, Meter, Program, QuerySource};
 use crate::types::{DocumentId, Error, Result, Value};
 
 /// The most results.
@@ -57,7 +57,7 @@ impl<'q> Brief<'q> {
     }
 
     /// The answer, if it is ready within the budget.
-    pub fn run<S: Source>(&self, source: S) -> Option<Result<BriefAnswer>> {
+    pub fn run<S: QuerySource>(&self, source: S) -> Option<Result<BriefAnswer>> {
         match self.answer(source) {
             // The budget is used up. Or it is another limit, which the query reaches again later.
             Err(Error::QueryLimit { .. }) => None,
@@ -65,7 +65,7 @@ impl<'q> Brief<'q> {
         }
     }
 
-    fn answer<S: Source>(&self, source: S) -> Result<Option<BriefAnswer>> {
+    fn answer<S: QuerySource>(&self, source: S) -> Result<Option<BriefAnswer>> {
         if self.deny_full_scan {
             self.asked.allowed(&source)?;
         }

@@ -17,7 +17,7 @@ use crate::query::Meter;
 use crate::query::plan::Access;
 use crate::query::plan::ranges::{IndexRanges, KeyRange};
 use crate::query::plan::spans::after;
-use crate::query::source::{Direction, Source};
+use crate::query::source::{Direction, QuerySource};
 use crate::types::{DocumentId, Result};
 
 /// How many ids are read in one batch.
@@ -67,7 +67,7 @@ impl IdStream {
     /// # Errors
     ///
     /// The same as [`ids`].
-    pub(crate) fn new<S: Source>(
+    pub(crate) fn new<S: QuerySource>(
         source: &S,
         access: &Access,
         known_ids: Option<Vec<DocumentId>>,
@@ -123,7 +123,7 @@ impl IdStream {
     /// # Errors
     ///
     /// The same as [`ids`].
-    pub(crate) fn next<S: Source>(
+    pub(crate) fn next<S: QuerySource>(
         &mut self,
         source: &S,
         meter: &Meter,
@@ -137,7 +137,7 @@ impl IdStream {
     /// # Errors
     ///
     /// The same as [`ids`].
-    pub(crate) fn peek<S: Source>(
+    pub(crate) fn peek<S: QuerySource>(
         &mut self,
         source: &S,
         meter: &Meter,
@@ -151,13 +151,17 @@ impl IdStream {
     /// # Errors
     ///
     /// The same as [`ids`].
-    pub(crate) fn is_finished<S: Source>(&mut self, source: &S, meter: &Meter) -> Result<bool> {
+    pub(crate) fn is_finished<S: QuerySource>(
+        &mut self,
+        source: &S,
+        meter: &Meter,
+    ) -> Result<bool> {
         self.refill(source, meter)?;
         Ok(self.ready.is_empty())
     }
 
     /// Reads the next batch if no id is ready.
-    fn refill<S: Source>(&mut self, source: &S, meter: &Meter) -> Result<()> {
+    fn refill<S: QuerySource>(&mut self, source: &S, meter: &Meter) -> Result<()> {
         if !self.ready.is_empty() {
             return Ok(());
         }

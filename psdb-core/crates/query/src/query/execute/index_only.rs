@@ -20,7 +20,7 @@ use crate::query::plan::spans::after;
 use crate::query::plan::words::{WordsAccess, WordsCondition};
 use crate::query::plan::{Access, ChosenPlan, Plan};
 use crate::query::search::text_reader::TextReader;
-use crate::query::source::{Direction, Source};
+use crate::query::source::{Direction, QuerySource};
 use crate::query::{Meter, Program};
 use crate::types::Result;
 
@@ -30,7 +30,7 @@ const SAMPLED_ENTRIES: usize = 256;
 const MAX_VISITED_PER_VALUE: u64 = 32;
 
 /// As [`count`], for a filter that is only `search.matches`.
-fn count_matches<S: Source>(
+fn count_matches<S: QuerySource>(
     source: &S,
     WordsAccess { index, query }: &WordsAccess,
     (filter, skipped): (&Program, &mut Skipped),
@@ -54,7 +54,7 @@ fn count_matches<S: Source>(
 /// # Errors
 ///
 /// The errors of the filter, and those of reading the source.
-pub(crate) fn count<S: Source>(
+pub(crate) fn count<S: QuerySource>(
     source: &S,
     chosen: &ChosenPlan,
     filter: &Program,
@@ -118,7 +118,7 @@ fn is_cut(ranges: &IndexRanges, key: &[u8]) -> bool {
 /// # Errors
 ///
 /// The errors of `group`, and those of reading the source.
-pub(crate) fn groups<S: Source>(
+pub(crate) fn groups<S: QuerySource>(
     source: &S,
     ranges: &IndexRanges,
     meter: &Meter,
@@ -138,7 +138,7 @@ pub(crate) fn groups<S: Source>(
 }
 
 /// Whether the first entries have few different values.
-pub(crate) fn has_few_values<S: Source>(source: &S, ranges: &IndexRanges) -> Result<bool> {
+pub(crate) fn has_few_values<S: QuerySource>(source: &S, ranges: &IndexRanges) -> Result<bool> {
     let mut different = 0;
     let mut seen = 0;
     let mut last = Vec::new();
@@ -173,7 +173,7 @@ struct ValueCount {
 }
 
 /// Counts the values of a range. Returns the key to continue at, after a value with many entries.
-fn groups_within<S: Source>(
+fn groups_within<S: QuerySource>(
     source: &S,
     ranges: &IndexRanges,
     range: &KeyRange,

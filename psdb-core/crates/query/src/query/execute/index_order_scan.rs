@@ -28,7 +28,7 @@ use crate::codec::key::{MISSING, NULL};
 use crate::query::Meter;
 use crate::query::plan::ranges::{IndexRanges, KeyRange};
 use crate::query::plan::spans::after;
-use crate::query::source::{Direction, Source};
+use crate::query::source::{Direction, QuerySource};
 use crate::types::{DocumentId, Result};
 
 /// A descending scan collects the ids of one value up to this number. If there are more, it reads
@@ -99,7 +99,7 @@ impl ValueGroup {
 
 impl<S, F> IndexOrderScan<'_, S, F>
 where
-    S: Source,
+    S: QuerySource,
     F: FnMut(&mut TopK, (EncodedDocument, bool)) -> Result<()>,
 {
     /// Scans until there are enough results, and returns them.

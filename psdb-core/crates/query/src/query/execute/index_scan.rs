@@ -14,7 +14,7 @@ use crate::query::Meter;
 use crate::query::plan::ranges::KeyRange;
 use crate::query::plan::{Access, ChosenPlan, Plan};
 use crate::query::search::text_reader::TextReader;
-use crate::query::source::{Direction, Documents, Entry, Source};
+use crate::query::source::{Direction, Documents, Entry, QuerySource};
 use crate::types::{DocumentId, Error, Result};
 
 /// How many bytes an id takes in memory besides its text.
@@ -26,7 +26,7 @@ const ID_OVERHEAD: u64 = 40;
 ///
 /// [`crate::Error::Cancelled`], [`crate::Error::QueryLimit`] if the ids take too much memory, and
 /// the errors of reading the source.
-pub(crate) fn ids<S: Source>(
+pub(crate) fn ids<S: QuerySource>(
     source: &S,
     access: &Access,
     meter: &Meter,
@@ -88,7 +88,7 @@ pub(crate) fn sort_ids(ids: &mut Vec<DocumentId>) {
 /// # Errors
 ///
 /// The same as [`ids`].
-pub(crate) fn documents<'a, S: Source>(
+pub(crate) fn documents<'a, S: QuerySource>(
     source: &'a S,
     chosen: &'a ChosenPlan,
     meter: &Meter,

@@ -23,7 +23,7 @@ use crate::codec::key::{MISSING, NULL};
 use crate::query::Meter;
 use crate::query::plan::ranges::{IndexRanges, KeyRange};
 use crate::query::plan::spans::after;
-use crate::query::source::{Direction, Source};
+use crate::query::source::{Direction, QuerySource};
 use crate::types::{DocumentId, Result};
 
 /// About how many ids are read in one batch.
@@ -151,7 +151,7 @@ impl OrderedIds {
     ///
     /// [`crate::Error::Cancelled`], [`crate::Error::QueryLimit`] when the ids of one value must
     /// be sorted and take too much memory. Otherwise the errors of reading the source.
-    pub(crate) fn next<S: Source>(
+    pub(crate) fn next<S: QuerySource>(
         &mut self,
         source: &S,
         meter: &Meter,
@@ -165,13 +165,17 @@ impl OrderedIds {
     /// # Errors
     ///
     /// The same as [`OrderedIds::next`].
-    pub(crate) fn is_finished<S: Source>(&mut self, source: &S, meter: &Meter) -> Result<bool> {
+    pub(crate) fn is_finished<S: QuerySource>(
+        &mut self,
+        source: &S,
+        meter: &Meter,
+    ) -> Result<bool> {
         self.refill(source, meter)?;
         Ok(self.ready.is_empty())
     }
 
     /// Reads the next ids if none is ready.
-    fn refill<S: Source>(&mut self, source: &S, meter: &Meter) -> Result<()> {
+    fn refill<S: QuerySource>(&mut self, source: &S, meter: &Meter) -> Result<()> {
         while self.ready.is_empty() {
             if let Some(id) = self.next_of_parts(source, meter)? {
                 self.ready.push_back(NextDocuments::One(id));
@@ -184,7 +188,7 @@ impl OrderedIds {
     }
 
     /// The smallest id of the parts of a value.
-    fn next_of_parts<S: Source>(
+    fn next_of_parts<S: QuerySource>(
         &mut self,
         source: &S,
         meter: &Meter,
@@ -208,7 +212,7 @@ impl OrderedIds {
 
     /// Reads a batch of entries from the beginning of `range`, in the order of the query. Puts back
     /// what is left of the range.
-    fn read<S: Source>(&mut self, source: &S, range: KeyRange, meter: &Meter) -> Result<()> {
+    fn read<S: QuerySource>(&mut self, source: &S, range: KeyRange, meter: &Meter) -> Result<()> {
         let direction = if self.descending { Direction::Descending } else { Direction::Ascending };
         let ranges = Arc::clone(&self.ranges);
         let fixed = self.fixed;

@@ -18,7 +18,7 @@ use super::executor::id_of;
 use super::prefetch::for_each;
 use crate::codec::ObjectRef;
 use crate::query::plan::{ChosenPlan, Plan};
-use crate::query::source::{Part, Source};
+use crate::query::source::{Part, QuerySource};
 use crate::query::{EvalError, Meter, Program};
 use crate::types::{DocumentId, Result};
 
@@ -38,7 +38,7 @@ type Look<'l> = dyn FnMut(ObjectRef<'_>, &Meter) -> Result<ControlFlow<()>> + 'l
 /// # Errors
 ///
 /// The first error of `look` or of the source.
-pub(crate) fn fold<S: Source, T: Send + Sync>(
+pub(crate) fn fold<S: QuerySource, T: Send + Sync>(
     source: &S,
     plan: (&ChosenPlan, Option<&Program>),
     meter: &Meter,
@@ -49,7 +49,7 @@ pub(crate) fn fold<S: Source, T: Send + Sync>(
 }
 
 /// Like [`fold`], and calls `end` with the state of each part on the thread of that part.
-pub(crate) fn fold_and_end<S: Source, T, E: Send + Sync>(
+pub(crate) fn fold_and_end<S: QuerySource, T, E: Send + Sync>(
     source: &S,
     (chosen, program): (&ChosenPlan, Option<&Program>),
     meter: &Meter,
@@ -96,7 +96,7 @@ pub(crate) struct Sifted {
 /// # Errors
 ///
 /// The errors of the source, and [`crate::Error::QueryLimit`] when the query has no steps left.
-pub(crate) fn sift<S: Source>(
+pub(crate) fn sift<S: QuerySource>(
     source: &S,
     filter: &Program,
     after: &DocumentId,
@@ -140,7 +140,7 @@ pub(crate) fn sift<S: Source>(
 }
 
 /// How many parts are worth a thread each.
-fn parts_for<S: Source>(source: &S) -> usize {
+fn parts_for<S: QuerySource>(source: &S) -> usize {
     usize::try_from(source.count() / MIN_PART_DOCUMENTS).unwrap_or(usize::MAX)
 }
 

@@ -13,7 +13,7 @@
 use super::index_scan::documents;
 use crate::codec::{EncodedDocument, ObjectRef};
 use crate::query::plan::{ChosenPlan, Plan};
-use crate::query::source::Source;
+use crate::query::source::QuerySource;
 use crate::query::{Meter, Program};
 use crate::types::Result;
 
@@ -33,7 +33,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// # Errors
 ///
 /// The same as [`documents`], and the errors of `look`.
-pub(crate) fn for_each<S: Source>(
+pub(crate) fn for_each<S: QuerySource>(
     source: &S,
     chosen: &ChosenPlan,
     meter: &Meter,
@@ -59,7 +59,7 @@ pub(crate) fn for_each<S: Source>(
 pub(crate) struct AtHand(std::vec::IntoIter<Option<EncodedDocument>>);
 
 impl AtHand {
-    pub(crate) fn of<S: Source>(source: &S, ids: &[&str]) -> AtHand {
+    pub(crate) fn of<S: QuerySource>(source: &S, ids: &[&str]) -> AtHand {
         if ids.len() > 1 {
             AtHand(source.documents_at_hand(ids).into_iter())
         } else {
@@ -72,7 +72,7 @@ impl AtHand {
     }
 
     /// The document of `id`, which is the next of these ids if any is left.
-    pub(crate) fn next<S: Source>(
+    pub(crate) fn next<S: QuerySource>(
         &mut self,
         source: &S,
         id: &str,

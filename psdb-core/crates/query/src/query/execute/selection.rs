@@ -7,7 +7,7 @@ use super::id_stream::IdStream;
 use crate::codec::EncodedDocument;
 use crate::query::plan::planner::{PlanRequest, choose};
 use crate::query::plan::{ChosenPlan, Plan};
-use crate::query::source::{Documents, Source};
+use crate::query::source::{Documents, QuerySource};
 use crate::query::{Meter, Program};
 use crate::types::{DocumentId, Result};
 
@@ -25,7 +25,7 @@ pub enum Among {
 /// # Errors
 ///
 /// [`crate::Error::QueryLimit`] when the plan exceeds a limit of `meter`.
-pub fn candidates<'a, S: Source>(
+pub fn candidates<'a, S: QuerySource>(
     source: &'a S,
     filter: &Program,
     among: &'a Among,
@@ -47,7 +47,7 @@ pub fn candidates<'a, S: Source>(
 }
 
 /// The documents of a plan after an id, in the order of their ids.
-pub(super) fn in_id_order<'a, S: Source>(
+pub(super) fn in_id_order<'a, S: QuerySource>(
     source: &'a S,
     chosen: ChosenPlan,
     after: Option<&DocumentId>,

@@ -19,7 +19,7 @@ use crate::query::Meter;
 use crate::query::eval::datetime::DateTime;
 use crate::query::plan::instants::{Instants, Keyed};
 use crate::query::plan::ranges::{IndexRanges, KeyRange};
-use crate::query::source::{Direction, Entry, Source};
+use crate::query::source::{Direction, Entry, QuerySource};
 use crate::types::{DocumentId, Result, Value};
 
 /// The most entries of one round.
@@ -40,7 +40,7 @@ pub(super) struct TimeOrderScan<'w, S> {
     pub(super) meter: &'w Meter,
 }
 
-impl<S: Source> TimeOrderScan<'_, S> {
+impl<S: QuerySource> TimeOrderScan<'_, S> {
     /// Calls `look` with the documents after a result, until `best` is full.
     pub(super) fn run(
         &self,

@@ -9,7 +9,7 @@
 //! **See also:** `metadata`, which has the policy of each database, and `worker`, which applies it.
 
 use crate::query::plan::planner::has_narrowing_index;
-use crate::query::source::Source;
+use crate::query::source::QuerySource;
 use crate::query::{Asked, explain};
 use crate::types::{Error, Result, Value};
 
@@ -24,7 +24,7 @@ impl Asked<'_> {
     /// # Errors
     ///
     /// [`Error::FullScanDenied`] with advice, and the errors of counting in the source.
-    pub fn allowed<S: Source>(&self, source: &S) -> Result<()> {
+    pub fn allowed<S: QuerySource>(&self, source: &S) -> Result<()> {
         if self.filter.is_none() && self.order.is_none() && self.select.is_none() {
             return Ok(());
         }

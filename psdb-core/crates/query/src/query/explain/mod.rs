@@ -23,7 +23,7 @@ use super::execute::executor::Execution;
 use super::plan::planner::{PlanRequest, choose, suggest_index, suggest_search_index};
 use super::plan::{ChosenPlan, Plan};
 use super::search::{LookAtSome, LookAtStored, OpenIndex, StoredEntries};
-use super::source::{Direction, Documents, Estimate, Ids, LookAtEntry, Source, SourceIndex};
+use super::source::{Direction, Documents, Estimate, Ids, LookAtEntry, QuerySource, SourceIndex};
 use super::{Meter, PlanTree, Program};
 use crate::codec::EncodedDocument;
 use crate::env::Env;
@@ -63,7 +63,7 @@ impl<'q> Asked<'q> {
 /// # Errors
 ///
 /// The errors of counting the entries of indexes.
-pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
+pub fn explain<S: QuerySource>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
     let query = &query.with_constants();
     let chosen = choose(source, query.plan_request())?;
     Ok(steps(query, &chosen, chosen_step(source, query, &chosen)?))
@@ -75,7 +75,7 @@ pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
 /// # Errors
 ///
 /// The errors of running the query.
-pub fn analyze<S: Source>(
+pub fn analyze<S: QuerySource>(
     source: S,
     query: &Asked<'_>,
     cancelled: Option<Arc<AtomicBool>>,
@@ -84,7 +84,7 @@ pub fn analyze<S: Source>(
 }
 
 /// As [`analyze`]. A sort may spill into the temporary files of `env`.
-pub fn analyze_spilling<S: Source>(
+pub fn analyze_spilling<S: QuerySource>(
     source: S,
     query: &Asked<'_>,
     cancelled: Option<Arc<AtomicBool>>,
@@ -143,7 +143,11 @@ const PAGE_RESULTS: usize = 1_000;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The step that finds the documents.
-fn chosen_step<S: Source>(source: &S, query: &Asked<'_>, chosen: &ChosenPlan) -> Result<PlanTree> {
+fn chosen_step<S: QuerySource>(
+    source: &S,
+    query: &Asked<'_>,
+    chosen: &ChosenPlan,
+) -> Result<PlanTree> {
     if let Some(ranking) = &chosen.ranking {
         return Ok(ranking.tree());
     }
@@ -238,7 +242,7 @@ struct CountingSource<S> {
     read: ReadCounters,
 }
 
-impl<S: Source> Source for CountingSource<S> {
+impl<S: QuerySource> QuerySource for CountingSource<S> {
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a> {
         Box::new(self.source.documents(after).inspect(|_| self.read.count(DOCUMENTS)))
     }

@@ -33,7 +33,7 @@ const SHOWN_CHARS: usize = 60;
 pub(super) struct Job {
     env: Env,
     steps: Vec<StepState>,
-    shared: Shared,
+    shared: JobContext,
     /// How many more results are needed.
     left: Option<u64>,
 }
@@ -66,7 +66,7 @@ impl Watch {
 }
 
 /// What the steps share.
-struct Shared {
+struct JobContext {
     report: Report,
     /// That of the end of the segment.
     watch: Watch,
@@ -105,7 +105,7 @@ struct Pass<'p> {
     segment: &'p Segment,
     origin: Origin<'p>,
     meter: &'p Meter,
-    shared: &'p mut Shared,
+    shared: &'p mut JobContext,
 }
 
 impl Job {
@@ -121,7 +121,7 @@ impl Job {
             needed: segment.fields_read_after(position),
             credit: 0,
         };
-        let shared = Shared {
+        let shared = JobContext {
             report: Report::default(),
             watch: watch(segment.steps.len()),
             is_in_order: true,
@@ -213,7 +213,7 @@ impl Job {
 
     /// Takes the results so far. Also returns how many of them are needed.
     pub(super) fn take(&mut self, segment: &Segment) -> Result<(Runs, Option<u64>)> {
-        let Shared { grouper, sorter, .. } = &mut self.shared;
+        let JobContext { grouper, sorter, .. } = &mut self.shared;
         let needed = self.left;
         self.left = needed.map(|left| left.saturating_sub(sorter.count()));
         let mut sorter = std::mem::replace(sorter, Sorter::new(&self.env, self.left));
@@ -431,7 +431,7 @@ impl Pass<'_> {
 
     #[inline]
     fn record(&mut self, row: Row<'_>, count: Option<u64>) -> Flow {
-        let Shared { is_in_order, positions, key, builder, grouper, recorder, sorter, .. } =
+        let JobContext { is_in_order, positions, key, builder, grouper, recorder, sorter, .. } =
             &mut *self.shared;
         let place = Place { origin: self.origin, positions, is_in_order: *is_in_order };
         key.clear();

@@ -25,7 +25,9 @@ use crate::query::plan::Plan;
 use crate::query::plan::planner::{PlanRequest, choose, index_on_key};
 use crate::query::plan::ranges::IndexRanges;
 use crate::query::spill::{PAGE_BYTES, Records, Runs, Sorted};
-use crate::query::{Asked, Bindings, Execution, Meter, PlanTree, Programs, Source, explain, id_of};
+use crate::query::{
+    Asked, Bindings, Execution, Meter, PlanTree, Programs, QuerySource, explain, id_of,
+};
 use crate::types::{DocumentId, Error, Result, Value};
 
 /// The most documents that are read from a query at once.
@@ -45,7 +47,7 @@ pub struct ShardPart {
 }
 
 /// A [`ShardPart`] that runs.
-pub struct PartRun<S: Source> {
+pub struct PartRun<S: QuerySource> {
     segment: Segment,
     job: Job,
     meter: Meter,
@@ -57,7 +59,7 @@ pub struct PartRun<S: Source> {
 }
 
 /// Documents that come in the order of the results.
-struct Stream<S: Source> {
+struct Stream<S: QuerySource> {
     query: Execution<S>,
     waiting: VecDeque<Found>,
     /// How many documents are read next. It grows, since a limit may need only a few.
@@ -87,7 +89,7 @@ impl ShardPart {
     }
 
     /// How the documents of `source` would be found.
-    pub fn explain<S: Source>(mut self, source: &S, programs: &Programs) -> Result<PlanTree> {
+    pub fn explain<S: QuerySource>(mut self, source: &S, programs: &Programs) -> Result<PlanTree> {
         self.segment.compile(programs, &Meter::default())?;
         if let Some(index) = self.counting_index(source)
             && index_only::has_few_values(source, &index)?
@@ -108,7 +110,7 @@ impl ShardPart {
     }
 
     /// Begins to run on the documents of `source`. This blocks.
-    pub fn begin<S: Source>(
+    pub fn begin<S: QuerySource>(
         mut self,
         source: S,
         (programs, env): (&Programs, &Env),
@@ -164,7 +166,7 @@ impl ShardPart {
     }
 
     /// Whether the planner reads the documents in the order of the sort, through an index.
-    fn has_index_order<S: Source>(&self, source: &S) -> Result<bool> {
+    fn has_index_order<S: QuerySource>(&self, source: &S) -> Result<bool> {
         let asked = self.asked();
         if asked.order.is_none() || !self.hidden.is_empty() {
             return Ok(false);
@@ -174,7 +176,7 @@ impl ShardPart {
     }
 
     /// The index on the only key, if all documents are only counted by that key.
-    fn counting_index<S: Source>(&self, source: &S) -> Option<IndexRanges> {
+    fn counting_index<S: QuerySource>(&self, source: &S) -> Option<IndexRanges> {
         let Segment { steps, end: (_, End::Group(grouping)), strict: false, .. } = &self.segment
         else {
             return None;
@@ -187,7 +189,7 @@ impl ShardPart {
     }
 
     /// Runs the segment on all documents. `job` gets the counts.
-    fn read_all<S: Source>(
+    fn read_all<S: QuerySource>(
         &self,
         source: &S,
         job: &mut Job,
@@ -228,7 +230,7 @@ impl ShardPart {
     }
 }
 
-impl<S: Source> PartRun<S> {
+impl<S: QuerySource> PartRun<S> {
     /// The next records. There is at least one, unless the part is finished. This blocks.
     pub fn next_page(&mut self) -> Result<Records> {
         if self.ready.is_empty() {
@@ -286,7 +288,7 @@ impl<S: Source> PartRun<S> {
     }
 }
 
-impl<S: Source> Stream<S> {
+impl<S: QuerySource> Stream<S> {
     /// Looks for the fields of the filter among the documents that it has refused.
     fn end(&self, segment: &Segment, job: &mut Job, meter: &Meter) -> Result<()> {
         let Some(filter) = segment.filter().filter(|_| job.filter_has_unseen()) else {

@@ -24,7 +24,7 @@ use crate::query::eval::code::{Code, Element};
 use crate::query::eval::datetime::DateTime;
 use crate::query::eval::datetime::time::Time;
 use crate::query::eval::object::Builtin;
-use crate::query::source::{Direction, Entry, Source};
+use crate::query::source::{Direction, Entry, QuerySource};
 use crate::query::syntax::ast::Comparator;
 use crate::types::Result;
 use crate::types::date_time::{DAY, reader};
@@ -143,7 +143,7 @@ impl Keyed {
 }
 
 /// The same ranges without the entries at their ends that have no wanted time.
-pub(super) fn tightened<S: Source>(
+pub(super) fn tightened<S: QuerySource>(
     source: &S,
     ranges: &IndexRanges,
     meter: &Meter,

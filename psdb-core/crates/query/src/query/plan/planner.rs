@@ -33,7 +33,7 @@ use crate::query::execute::index_scan::sort_ids;
 use crate::query::execute::top_k::RESULT_BYTES;
 use crate::query::search::OpenIndex;
 use crate::query::search::text_reader::TextReader;
-use crate::query::source::{Estimate, Source, SourceIndex};
+use crate::query::source::{Estimate, QuerySource, SourceIndex};
 use crate::query::{Meter, Program};
 use crate::sorted::Sort as _;
 use crate::types::{DocumentId, FieldPath, IndexName, Result, validate_field_path};
@@ -85,19 +85,19 @@ pub(crate) trait Statistics {
         Ok(ranges.clone())
     }
 
-    /// See [`Source::search_indexes`].
+    /// See [`QuerySource::search_indexes`].
     fn searchable(&self) -> Result<Vec<OpenIndex>> {
         Ok(Vec::new())
     }
 }
 
-impl<S: Source> Statistics for S {
+impl<S: QuerySource> Statistics for S {
     fn documents(&self) -> u64 {
         self.count()
     }
 
     fn bytes(&self) -> u64 {
-        Source::bytes(self)
+        QuerySource::bytes(self)
     }
 
     fn entries(&self, index: &IndexName, bounds: (&[u8], &[u8])) -> Result<Estimate> {
@@ -118,7 +118,7 @@ impl<S: Source> Statistics for S {
 /// # Errors
 ///
 /// The errors of counting in the source.
-pub(crate) fn choose<S: Source>(source: &S, request: PlanRequest<'_>) -> Result<ChosenPlan> {
+pub(crate) fn choose<S: QuerySource>(source: &S, request: PlanRequest<'_>) -> Result<ChosenPlan> {
     let indexed = request.filter.is_some() || request.order.is_some();
     let indexes = if indexed { source.indexes() } else { Arc::default() };
     plan(request, &indexes, source)
@@ -130,7 +130,7 @@ pub(crate) fn choose<S: Source>(source: &S, request: PlanRequest<'_>) -> Result<
 /// # Errors
 ///
 /// The errors of counting in the source.
-pub(crate) fn in_order_of_index<S: Source>(
+pub(crate) fn in_order_of_index<S: QuerySource>(
     source: &S,
     request: PlanRequest<'_>,
 ) -> Result<Option<Plan>> {
@@ -146,7 +146,7 @@ pub(crate) fn in_order_of_index<S: Source>(
 
 /// All entries of the index whose only field is the one that `key` reads, if there is such an
 /// index.
-pub(crate) fn index_on_key<S: Source>(source: &S, key: &Program) -> Option<IndexRanges> {
+pub(crate) fn index_on_key<S: QuerySource>(source: &S, key: &Program) -> Option<IndexRanges> {
     let path = std::slice::from_ref(&key.field()?.path);
     let indexes = source.indexes();
     let found = indexes.iter().find(|index| index.complete && index.fields.paths() == path);
@@ -154,7 +154,10 @@ pub(crate) fn index_on_key<S: Source>(source: &S, key: &Program) -> Option<Index
 }
 
 /// Whether an index reduces the documents to read, even if it costs more than a scan.
-pub(crate) fn has_narrowing_index<S: Source>(source: &S, request: PlanRequest<'_>) -> Result<bool> {
+pub(crate) fn has_narrowing_index<S: QuerySource>(
+    source: &S,
+    request: PlanRequest<'_>,
+) -> Result<bool> {
     if request.strict {
         return Ok(false);
     }

@@ -10,7 +10,7 @@ use super::access_paths::usable;
 use super::planner::is_index_cheaper;
 use super::spans::{after, whole_key};
 use crate::query::execute::index_scan::sort_ids;
-use crate::query::{Asked, Source, SourceIndex};
+use crate::query::{Asked, QuerySource, SourceIndex};
 use crate::types::{DocumentId, Result};
 
 /// The ids of all documents that a point lookup has to read, in ascending order. Returns `None` for
@@ -19,7 +19,10 @@ use crate::types::{DocumentId, Result};
 /// # Errors
 ///
 /// The errors of counting in the source.
-pub(crate) fn ids<S: Source>(source: &S, asked: &Asked<'_>) -> Result<Option<Vec<DocumentId>>> {
+pub(crate) fn ids<S: QuerySource>(
+    source: &S,
+    asked: &Asked<'_>,
+) -> Result<Option<Vec<DocumentId>>> {
     let filter = asked.filter.filter(|_| asked.order.is_none() && !asked.strict);
     let Some((path, value)) = filter.and_then(|filter| filter.equality()) else { return Ok(None) };
 

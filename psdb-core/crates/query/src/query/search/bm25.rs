@@ -21,7 +21,7 @@ use crate::query::eval::code::Code;
 use crate::query::eval::search::Function;
 use crate::query::execute::parallel::fold;
 use crate::query::plan::ChosenPlan;
-use crate::query::{EvalError, Meter, Parameters, Program, Programs, Source, eval};
+use crate::query::{EvalError, Meter, Parameters, Program, Programs, QuerySource, eval};
 use crate::types::{Error, Result, Value};
 
 /// The name of the parameter that has the weights. No lambda can have this name.
@@ -95,7 +95,7 @@ impl ScoredWords {
     /// # Errors
     ///
     /// [`Error::FullScanDenied`], [`Error::QueryLimit`], and the errors of reading the source.
-    pub fn count<S: Source>(
+    pub fn count<S: QuerySource>(
         &self,
         (source, programs): (&S, &Programs),
         deny_full_scan: bool,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::codec::EncodedDocument;
 use crate::query::eval::code::Code;
 use crate::query::execute::executor::tests::Memory;
-use crate::query::{EvalError, Meter, Program, Source, count_within};
+use crate::query::{EvalError, Meter, Program, QuerySource, count_within};
 use crate::types::Limits;
 
 fn document(json: &str) -> EncodedDocument {

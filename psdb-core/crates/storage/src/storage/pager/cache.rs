@@ -47,9 +47,9 @@ const CLEAN_DIVISOR: usize = 8;
 
 /// Pages in memory, shared by all stores that are opened with clones of it.
 #[derive(Clone)]
-pub struct PageCache(Arc<Shared>);
+pub struct PageCache(Arc<CacheCore>);
 
-struct Shared {
+struct CacheCore {
     shards: Box<[RwLock<Shard, rank::CacheShard>]>,
     budget_pages: usize,
     dirty: AtomicUsize,
@@ -119,7 +119,7 @@ impl PageCache {
         let shards = (budget_pages / MIN_SHARD_PAGES).clamp(1, MAX_SHARDS);
         // Powers of two, so that a few bits of the hash choose the shard.
         let shards = 1 << shards.ilog2();
-        PageCache(Arc::new(Shared {
+        PageCache(Arc::new(CacheCore {
             shards: (0..shards).map(|_| RwLock::default()).collect(),
             budget_pages,
             dirty: AtomicUsize::new(0),

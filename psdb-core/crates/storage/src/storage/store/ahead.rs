@@ -20,7 +20,7 @@
 
 use std::sync::Arc;
 
-use super::{Shared, Store};
+use super::{Store, StoreCore};
 use crate::storage::StorageError;
 use crate::storage::page::PageId;
 use crate::storage::pager::Written;
@@ -33,7 +33,7 @@ const MIN_PAGES: usize = 16;
 /// Pages that should be written ahead of the next checkpoint.
 #[must_use = "pages stay dirty until they are written and let go"]
 pub struct Surplus {
-    shared: Arc<Shared>,
+    shared: Arc<StoreCore>,
     pages: Vec<(PageId, u64)>,
     written: Vec<Written>,
 }

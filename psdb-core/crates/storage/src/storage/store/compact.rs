@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use super::insert::Step;
 use super::relocate::{Purpose, Relocation};
 use super::value::{chain_pages, read_chain};
-use super::{Root, Shared, Store};
+use super::{Root, Store, StoreCore};
 use crate::storage::StorageError;
 use crate::storage::freelist::FIRST_PAGE;
 use crate::storage::page::{OVERFLOW_BYTES, Page, PageId, Pointer, Value, ValueCell};
@@ -123,7 +123,7 @@ impl Moved {
 /// necessary.
 #[must_use = "the file is cut when this is finished"]
 pub struct Cut {
-    shared: Arc<Shared>,
+    shared: Arc<StoreCore>,
     /// The most pages that it cuts off.
     pages: u64,
     end: CutEnd,

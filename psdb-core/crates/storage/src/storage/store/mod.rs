@@ -105,7 +105,7 @@ pub(super) use snapshot_tracker::{Era, EraGuard, Lifetime};
 
 /// What the writer, its snapshots and its checkpoints share.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct StoreCore {
     pub(super) pager: Pager,
     pub(super) progress: Mutex<Progress, rank::Checkpoints>,
     eras: Arc<SnapshotTracker>,
@@ -159,7 +159,7 @@ pub struct StoreStats {
 /// # Ok::<(), psdb_core::storage::StorageError>(())
 /// ```
 pub struct Store {
-    shared: Arc<Shared>,
+    shared: Arc<StoreCore>,
     catalog: Catalog,
     freelist: Freelist,
     /// The number of the next checkpoint, to which all changes belong.

@@ -33,7 +33,7 @@ use bytes::Bytes;
 
 use super::snapshot_tracker::SnapshotTracker;
 use super::value::{chain_pages, read_chain};
-use super::{Catalog, Shared, Snapshot, Store, catalog};
+use super::{Catalog, Snapshot, Store, StoreCore, catalog};
 use crate::env::lock::Mutex;
 use crate::env::{Disk, File, OpenMode};
 use crate::sorted::Sort as _;
@@ -270,7 +270,7 @@ impl Store {
 
         let eras = Arc::new(SnapshotTracker::default());
         let era = eras.now();
-        let shared = Arc::new(Shared { pager, progress: Mutex::new(progress), eras });
+        let shared = Arc::new(StoreCore { pager, progress: Mutex::new(progress), eras });
         Ok(Store {
             shared,
             catalog,

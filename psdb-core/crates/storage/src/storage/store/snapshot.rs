@@ -16,7 +16,7 @@ use super::cursor::{Direction, Range};
 use super::estimate::{self, Estimate};
 use super::leaves::Leaves;
 use super::snapshot_tracker::EraGuard;
-use super::{Catalog, Root, Shared, read};
+use super::{Catalog, Root, StoreCore, read};
 use crate::storage::StorageError;
 use crate::storage::page::{Kind, Page, Pointer};
 use crate::storage::pager::Pager;
@@ -26,13 +26,13 @@ use crate::storage::pager::Pager;
 pub struct Snapshot(Arc<Inner>);
 
 struct Inner {
-    shared: Arc<Shared>,
+    shared: Arc<StoreCore>,
     catalog: Catalog,
     _era: EraGuard,
 }
 
 impl Snapshot {
-    pub(super) fn new(shared: Arc<Shared>, catalog: Catalog, generation: u64) -> Snapshot {
+    pub(super) fn new(shared: Arc<StoreCore>, catalog: Catalog, generation: u64) -> Snapshot {
         let era = shared.eras.keep(generation);
         Snapshot(Arc::new(Inner { shared, catalog, _era: era }))
     }
@@ -41,7 +41,7 @@ impl Snapshot {
         &self.0.shared.pager
     }
 
-    pub(super) fn shared(&self) -> &Shared {
+    pub(super) fn shared(&self) -> &StoreCore {
         &self.0.shared
     }
 

@@ -15,10 +15,10 @@ use crate::env::lock::{Mutex, rank};
 
 /// Counts the eras and the snapshots of one store.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct SnapshotTracker(Mutex<State, rank::Eras>);
+pub(in crate::storage) struct SnapshotTracker(Mutex<TrackerState, rank::Eras>);
 
 #[derive(Debug, Default)]
-struct State {
+struct TrackerState {
     /// The number of eras that have ended.
     ended: u64,
     /// The snapshots that exist, the oldest first.

@@ -193,12 +193,12 @@ pub struct Wal {
 
 /// Shared by all clones of a [`Wal`]. Dropping it aborts the writer.
 struct Handle {
-    shared: Arc<Shared>,
+    shared: Arc<WalCore>,
     _writer: Task<()>,
 }
 
 /// Shared by the handle and the writer.
-struct Shared {
+struct WalCore {
     queue: Queue,
     streams: Mutex<Streams, rank::WalLedger>,
     stats: Mutex<WalStats, rank::WalStats>,
@@ -216,7 +216,7 @@ struct Shared {
     stalls: StallWatch,
 }
 
-impl Shared {
+impl WalCore {
     /// Returns records as they are stored.
     fn stored(&self, records: Vec<Record>) -> Vec<Record> {
         encryption::encrypt_records(&**self.env.disk(), records)
@@ -255,7 +255,7 @@ impl Wal {
         });
         let (recovered, lock) = recovered.await?;
 
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(WalCore {
             queue: Queue::new(recovered.streams.bounds(), options.batch_bytes),
             streams: Mutex::new(recovered.streams),
             stats: Mutex::new(recovered.stats),

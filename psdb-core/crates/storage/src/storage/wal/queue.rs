@@ -100,7 +100,7 @@ enum Phase {
     Poisoned,
 }
 
-struct State {
+struct QueueState {
     phase: Phase,
     parked: Option<Box<Writer>>,
     /// Whether the files need work before a caller may take the writer again.
@@ -123,7 +123,7 @@ struct State {
 
 /// The queue between submitters and the writer.
 pub(super) struct Queue {
-    state: Mutex<State, rank::WalQueue>,
+    state: Mutex<QueueState, rank::WalQueue>,
     /// Wakes the writer's task.
     task_wake: Notify,
     /// Wakes the writer while it waits on its blocking thread.
@@ -133,7 +133,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(planned: SortedMap<u64, Bounds>, batch_bytes: usize) -> Queue {
-        let state = State {
+        let state = QueueState {
             phase: Phase::Open,
             parked: None,
             needs_maintenance: false,
@@ -262,7 +262,7 @@ impl Queue {
         done.complete(result);
     }
 
-    fn wake_writer(&self, state: &State) {
+    fn wake_writer(&self, state: &QueueState) {
         if state.writer_blocks {
             self.thread_wake.notify_one();
         } else {
@@ -331,7 +331,7 @@ impl Queue {
     }
 }
 
-impl State {
+impl QueueState {
     fn has_ended(&self) -> bool {
         matches!(self.phase, Phase::Closed | Phase::Poisoned)
     }

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use super::batch::{BatchReader, Found};
 use super::recovery::read_header;
 use super::segment::HEADER_BYTES;
-use super::{Shared, Wal};
+use super::{Wal, WalCore};
 use crate::env::OpenMode;
 use crate::storage::StorageError;
 
@@ -72,7 +72,7 @@ impl Wal {
     }
 }
 
-impl Shared {
+impl WalCore {
     fn scrub(
         &self,
         from: LogPosition,

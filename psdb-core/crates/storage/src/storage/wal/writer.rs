@@ -40,7 +40,7 @@ use super::preallocation::{self, Preallocator};
 use super::queue::{Completion, Submission, Work};
 use super::record::{Record, encode_checkpoint, encode_repeat, encode_seal, repeat_bytes};
 use super::segment::{Meanwhile, Segment, SegmentHeader, file_name};
-use super::{DirectoryLock, Shared, WalOptions};
+use super::{DirectoryLock, WalCore, WalOptions};
 use crate::env::{Env, File};
 use crate::storage::LOG_TARGET;
 use crate::storage::headroom::is_scarce;
@@ -74,7 +74,7 @@ pub(super) struct Writer {
     env: Env,
     dir: PathBuf,
     options: WalOptions,
-    shared: Arc<Shared>,
+    shared: Arc<WalCore>,
     segment: Segment,
     /// The seal that the log was opened with, until the first batch.
     old_seal: Option<Vec<u8>>,
@@ -97,7 +97,7 @@ pub(super) struct Writer {
 
 /// Ends the queue when the writer's task is aborted, or the writer panics. Callers that wait get
 /// [`StorageError::Closed`].
-struct PoisonOnDrop<'a>(&'a Shared);
+struct PoisonOnDrop<'a>(&'a WalCore);
 
 impl Drop for PoisonOnDrop<'_> {
     fn drop(&mut self) {
@@ -106,7 +106,7 @@ impl Drop for PoisonOnDrop<'_> {
 }
 
 /// Writes what is queued until the log is closed or fails.
-pub(super) async fn run(writer: Writer, shared: Arc<Shared>) {
+pub(super) async fn run(writer: Writer, shared: Arc<WalCore>) {
     let _poison_on_drop = PoisonOnDrop(&shared);
     let env = writer.env.clone();
     // Where blocking work runs on the only thread, the writer must not wait there.
@@ -135,7 +135,7 @@ pub(super) async fn run(writer: Writer, shared: Arc<Shared>) {
 /// Writes `records` on this thread, and calls `done`. Returns `None`, and leaves both, unless the
 /// writer is idle and their batch is brief.
 pub(super) fn write_here(
-    shared: &Shared,
+    shared: &WalCore,
     records: &mut Vec<Record>,
     done: &mut Option<Completion>,
     meanwhile: Meanwhile<'_>,
@@ -187,7 +187,7 @@ fn answer(batch: Vec<Submission>, result: &Result<(), StorageError>) {
 }
 
 /// Poisons the log and answers all callers that wait, in order.
-fn fail(shared: &Shared, batch: Vec<Submission>, error: StorageError) {
+fn fail(shared: &WalCore, batch: Vec<Submission>, error: StorageError) {
     tracing::error!(target: LOG_TARGET, %error, "the write-ahead log stops");
     let waiting = shared.queue.poison();
     shared.failure.send_replace(Some(error.clone()));
@@ -204,7 +204,7 @@ impl Writer {
         env: Env,
         dir: PathBuf,
         options: WalOptions,
-        shared: Arc<Shared>,
+        shared: Arc<WalCore>,
         (segment, old_seal, chain): (Segment, Option<Vec<u8>>, Chain),
         lock: DirectoryLock,
     ) -> Writer {

@@ -1,4 +1,4 @@
-//! Runs a query over a [`Source`], page by page.
+//! Runs a query over a [`QuerySource`], page by page.
 //!
 //! ```text
 //! no order, scan     reads in `_id` order; a page begins after the last id of the page before
@@ -49,7 +49,7 @@ use crate::query::plan::field::Field;
 use crate::query::plan::planner::{PlanRequest, choose, in_order_of_index};
 use crate::query::plan::ranges::IndexRanges;
 use crate::query::plan::{ChosenPlan, Plan};
-use crate::query::source::Source;
+use crate::query::source::QuerySource;
 use crate::query::spill::{Runs, Sorter};
 use crate::query::{Asked, EvalError, Meter, Program};
 use crate::types::{DocumentId, Error, Result, Value};
@@ -104,7 +104,7 @@ pub struct Counted {
 }
 
 /// A running query. It owns its source, so it can wait between two pages.
-pub struct Execution<S: Source> {
+pub struct Execution<S: QuerySource> {
     source: S,
     lambdas: Lambdas,
     /// Only results after this key and id are returned.
@@ -113,7 +113,7 @@ pub struct Execution<S: Source> {
     remaining: u64,
     skipped: Skipped,
     meter: Meter,
-    state: State,
+    state: ExecutorPhase,
     /// The plan that took the place of the chosen one, which needed too much memory or
     /// read too many documents.
     second_plan: Option<Plan>,
@@ -121,7 +121,7 @@ pub struct Execution<S: Source> {
     env: Option<Env>,
 }
 
-enum State {
+enum ExecutorPhase {
     /// Nothing has been read yet.
     NotStarted,
     /// A scan that continues after this id.
@@ -233,7 +233,7 @@ impl Skipped {
 /// # Errors
 ///
 /// [`Error::QueryLimit`] when the evaluation exceeds a limit.
-pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted> {
+pub fn count<S: QuerySource>(source: &S, filter: Option<&Program>) -> Result<Counted> {
     count_within(source, filter, &Meter::default())
 }
 
@@ -242,7 +242,7 @@ pub fn count<S: Source>(source: &S, filter: Option<&Program>) -> Result<Counted>
 /// # Errors
 ///
 /// The same as [`count`], and [`Error::Cancelled`].
-pub fn count_within<S: Source>(
+pub fn count_within<S: QuerySource>(
     source: &S,
     filter: Option<&Program>,
     meter: &Meter,
@@ -273,7 +273,7 @@ pub fn count_within<S: Source>(
     Ok(Counted { count, skipped })
 }
 
-impl<S: Source> Execution<S> {
+impl<S: QuerySource> Execution<S> {
     /// A query for the documents of `source` that match `filter`. `order` is the lambda of the sort
     /// key, and whether the largest comes first; without it the results are in `_id` order. At most
     /// `limit` documents are returned.
@@ -286,7 +286,7 @@ impl<S: Source> Execution<S> {
         let remaining = limit.unwrap_or(u64::MAX);
         let skipped = Skipped::default();
         let meter = Meter::default();
-        let state = State::NotStarted;
+        let state = ExecutorPhase::NotStarted;
         let lambdas = Lambdas { filter, order, select: None };
         let after = None;
         let second_plan = None;
@@ -341,7 +341,8 @@ impl<S: Source> Execution<S> {
     /// Begins a query without order with the ascending `ids` that its plan would find.
     pub(super) fn begin_with(&mut self, ids: Vec<DocumentId>) -> Result<()> {
         self.meter.expect(self.remaining.min(ids.len() as u64))?;
-        self.state = State::Ids(IdStream::of_all(ids, self.after.as_ref().map(|(_, id)| id)));
+        self.state =
+            ExecutorPhase::Ids(IdStream::of_all(ids, self.after.as_ref().map(|(_, id)| id)));
         Ok(())
     }
 
@@ -360,25 +361,26 @@ impl<S: Source> Execution<S> {
     /// [`Error::QueryLimit`] when the evaluation exceeds a limit, and [`Error::LambdaRaised`] if
     /// the query is strict. The query cannot continue after an error.
     pub fn next_page(&mut self, max_documents: usize, max_bytes: usize) -> Result<Results> {
-        if matches!(self.state, State::NotStarted) {
+        if matches!(self.state, ExecutorPhase::NotStarted) {
             self.state = self.begin()?;
         }
 
-        let (found, finished) = match std::mem::replace(&mut self.state, State::NotStarted) {
-            State::Ready(mut ready) => {
+        let (found, finished) = match std::mem::replace(&mut self.state, ExecutorPhase::NotStarted)
+        {
+            ExecutorPhase::Ready(mut ready) => {
                 let found = take_page(&mut ready, max_documents, max_bytes);
                 let finished = ready.is_empty();
-                self.state = State::Ready(ready);
+                self.state = ExecutorPhase::Ready(ready);
                 (found, finished)
             }
-            scan @ (State::Scan(_) | State::Sifted(_)) => {
+            scan @ (ExecutorPhase::Scan(_) | ExecutorPhase::Sifted(_)) => {
                 self.next_by_scan(scan, max_documents, max_bytes)?
             }
-            State::Ids(ids) => self.next_by_ids(ids, max_documents, max_bytes)?,
-            State::InOrder(ready, ids) => {
+            ExecutorPhase::Ids(ids) => self.next_by_ids(ids, max_documents, max_bytes)?,
+            ExecutorPhase::InOrder(ready, ids) => {
                 self.next_in_order(ready, ids, max_documents, max_bytes)?
             }
-            State::Spilled(mut results) => {
+            ExecutorPhase::Spilled(mut results) => {
                 let (mut found, mut bytes) = (Vec::new(), 0);
                 while found.len() < max_documents
                     && bytes < max_bytes
@@ -388,10 +390,10 @@ impl<S: Source> Execution<S> {
                     found.push(next);
                 }
                 let finished = results.is_finished();
-                self.state = State::Spilled(results);
+                self.state = ExecutorPhase::Spilled(results);
                 (found, finished)
             }
-            State::NotStarted => unreachable!("a query begins before its first page"),
+            ExecutorPhase::NotStarted => unreachable!("a query begins before its first page"),
         };
 
         Ok(Results { found, finished, skipped: self.skipped.clone() })
@@ -400,12 +402,12 @@ impl<S: Source> Execution<S> {
     /// About how many bytes the query keeps in memory until its next page.
     pub fn kept_bytes(&self) -> u64 {
         match &self.state {
-            State::NotStarted | State::Scan(_) => 0,
-            State::Sifted(sifted) => sifted.ids.len() as u64 * RESULT_OVERHEAD,
-            State::Ids(ids) => ids.len() as u64 * RESULT_OVERHEAD,
-            State::Ready(ready) => ready.iter().map(Found::kept_size).sum(),
-            State::Spilled(results) => results.held_bytes(),
-            State::InOrder(ready, ids) => {
+            ExecutorPhase::NotStarted | ExecutorPhase::Scan(_) => 0,
+            ExecutorPhase::Sifted(sifted) => sifted.ids.len() as u64 * RESULT_OVERHEAD,
+            ExecutorPhase::Ids(ids) => ids.len() as u64 * RESULT_OVERHEAD,
+            ExecutorPhase::Ready(ready) => ready.iter().map(Found::kept_size).sum(),
+            ExecutorPhase::Spilled(results) => results.held_bytes(),
+            ExecutorPhase::InOrder(ready, ids) => {
                 ids.bytes() + ready.iter().map(Found::kept_size).sum::<u64>()
             }
         }
@@ -435,11 +437,11 @@ impl<S: Source> Execution<S> {
     /// Chooses a plan, and does the work that is necessary before the first result is known. If the
     /// results would need too much memory, and an index has their order, they are read in that
     /// order instead. Without such an index they spill.
-    fn begin(&mut self) -> Result<State> {
+    fn begin(&mut self) -> Result<ExecutorPhase> {
         let chosen = choose(&self.source, self.plan_request())?;
         if let Some(ranking) = &chosen.ranking {
             match self.first_ranked(ranking, &chosen) {
-                Ok(Some(found)) => return Ok(State::Ready(found)),
+                Ok(Some(found)) => return Ok(ExecutorPhase::Ready(found)),
                 // Another plan may need less memory. It meets any other limit again.
                 Ok(None) => {}
                 Err(Error::QueryLimit { .. }) if self.meter.may_scan() => {}
@@ -466,7 +468,7 @@ impl<S: Source> Execution<S> {
         state.ok_or(refused)
     }
 
-    fn begin_plan(&mut self, chosen: ChosenPlan) -> Result<State> {
+    fn begin_plan(&mut self, chosen: ChosenPlan) -> Result<ExecutorPhase> {
         // Too many results to keep them in memory.
         if chosen.is_large
             && let Some(state) = self.in_order_of_index(&chosen.plan)
@@ -476,30 +478,30 @@ impl<S: Source> Execution<S> {
 
         let last = self.after.as_ref().map(|(_, id)| id);
         match (&chosen.plan, &self.lambdas.order) {
-            (Plan::Scan, None) => Ok(State::Scan(last.cloned())),
+            (Plan::Scan, None) => Ok(ExecutorPhase::Scan(last.cloned())),
             (Plan::Find(access), None) => {
                 match IdStream::new(&self.source, access, chosen.known_ids, last, &self.meter) {
                     // There are too many ids to keep in memory. A scan finds the same documents and
                     // keeps no ids.
                     Err(Error::QueryLimit { .. }) => {
                         self.meter.set_kept(0);
-                        Ok(State::Scan(last.cloned()))
+                        Ok(ExecutorPhase::Scan(last.cloned()))
                     }
-                    ids => Ok(State::Ids(ids?)),
+                    ids => Ok(ExecutorPhase::Ids(ids?)),
                 }
             }
             (Plan::InOrder { ranges, fixed, descending }, Some(_)) => {
-                self.first_in_index_order(ranges, *fixed, *descending).map(State::Ready)
+                self.first_in_index_order(ranges, *fixed, *descending).map(ExecutorPhase::Ready)
             }
             _ => match self.env.clone().filter(|_| self.remaining > MAX_TOP_RESULTS) {
                 Some(env) => self.sort_all(&chosen, &env),
-                None => self.first_by_key(&chosen).map(State::Ready),
+                None => self.first_by_key(&chosen).map(ExecutorPhase::Ready),
             },
         }
     }
 
     /// Sorts the results among all documents that the plan yields, however many they are.
-    fn sort_all(&mut self, chosen: &ChosenPlan, env: &Env) -> Result<State> {
+    fn sort_all(&mut self, chosen: &ChosenPlan, env: &Env) -> Result<ExecutorPhase> {
         let (lambdas, strict) = (&self.lambdas, self.skipped.strict);
         let (limit, descending) = (Some(self.remaining), lambdas.is_descending());
         let after = self.after.as_ref();
@@ -524,11 +526,11 @@ impl<S: Source> Execution<S> {
             runs.join(sorter.finish()?);
         }
         let (sorted, _) = runs.merge(limit, &self.meter)?;
-        Ok(State::Spilled(Box::new(SpilledResults::new(sorted))))
+        Ok(ExecutorPhase::Spilled(Box::new(SpilledResults::new(sorted))))
     }
 
     /// Begins to read in the order of an index. `None` for other plans.
-    fn in_order_of_index(&self, plan: &Plan) -> Option<State> {
+    fn in_order_of_index(&self, plan: &Plan) -> Option<ExecutorPhase> {
         let Plan::InOrder { ranges, fixed, descending } = plan else { return None };
         self.meter.set_kept(0);
 
@@ -539,7 +541,7 @@ impl<S: Source> Execution<S> {
             }
             _ => ranges.clone(),
         };
-        Some(State::InOrder(VecDeque::new(), OrderedIds::new(ranges, *fixed, *descending)))
+        Some(ExecutorPhase::InOrder(VecDeque::new(), OrderedIds::new(ranges, *fixed, *descending)))
     }
 
     /// The first results among all documents that the plan yields.
@@ -670,7 +672,7 @@ impl<S: Source> Execution<S> {
         }
 
         let finished = self.remaining == 0 || ids.is_finished(&self.source, &self.meter)?;
-        self.state = State::Ids(ids);
+        self.state = ExecutorPhase::Ids(ids);
         Ok((results, finished))
     }
 
@@ -699,7 +701,7 @@ impl<S: Source> Execution<S> {
 
         let is_empty = ready.is_empty() && ids.is_finished(&self.source, &self.meter)?;
         let finished = self.remaining == 0 || is_empty;
-        self.state = State::InOrder(ready, ids);
+        self.state = ExecutorPhase::InOrder(ready, ids);
         Ok((results, finished))
     }
 

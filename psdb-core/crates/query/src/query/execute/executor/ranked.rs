@@ -21,7 +21,7 @@ use crate::query::plan::ranking::{Part, Ranking};
 use crate::query::search::best::Candidates;
 use crate::query::search::text_reader::{Scores, TextCandidates};
 use crate::query::search::vector_reader::VectorCandidates;
-use crate::query::source::Source;
+use crate::query::source::QuerySource;
 use crate::types::{DocumentId, PlantedBug, Result, Value, is_planted};
 
 /// How many candidates a first pass keeps besides the results: if nearly all pass, and if not.
@@ -43,7 +43,7 @@ struct Stream<'r> {
 }
 
 /// The results so far.
-struct Reading<'r, S: Source> {
+struct Reading<'r, S: QuerySource> {
     query: &'r Execution<S>,
     best: TopK,
     skipped: Skipped,
@@ -51,7 +51,7 @@ struct Reading<'r, S: Source> {
     read_bytes: usize,
 }
 
-impl<S: Source> Execution<S> {
+impl<S: QuerySource> Execution<S> {
     /// The first results, or `None` if the plan without the ranking should run.
     pub(super) fn first_ranked(
         &mut self,
@@ -115,7 +115,7 @@ impl<S: Source> Execution<S> {
     }
 }
 
-impl<S: Source> Reading<'_, S> {
+impl<S: QuerySource> Reading<'_, S> {
     /// Returns `false` if it gives up.
     fn exact(
         &mut self,

@@ -5,10 +5,10 @@
 
 use std::collections::VecDeque;
 
-use super::{Execution, Found, Skipped, State, id_of};
+use super::{Execution, ExecutorPhase, Found, Skipped, id_of};
 use crate::query::execute::parallel::{Sifted, sift};
 use crate::query::execute::prefetch::Prefetch;
-use crate::query::source::Source;
+use crate::query::source::QuerySource;
 use crate::types::{DocumentId, Result};
 
 /// How many documents a scan reads before it decides whether matches are rare.
@@ -16,11 +16,11 @@ const SAMPLED_DOCUMENTS: u64 = 512;
 /// Matches are rare if there is at most one in this many documents.
 const RARE: u64 = 32;
 
-impl<S: Source> Execution<S> {
+impl<S: QuerySource> Execution<S> {
     /// The next page of a scan in `_id` order, and whether it is the last.
     pub(super) fn next_by_scan(
         &mut self,
-        mut state: State,
+        mut state: ExecutorPhase,
         max_documents: usize,
         max_bytes: usize,
     ) -> Result<(Vec<Found>, bool)> {
@@ -29,21 +29,25 @@ impl<S: Source> Execution<S> {
             ScanPage { results: Vec::new(), bytes: 0, remaining, max_documents, max_bytes };
         while !page.is_full() {
             state = match state {
-                State::Scan(after) => self.scan_on(after.as_ref(), &mut page)?,
-                State::Sifted(sifted) => self.read_sifted(sifted, &mut page)?,
+                ExecutorPhase::Scan(after) => self.scan_on(after.as_ref(), &mut page)?,
+                ExecutorPhase::Sifted(sifted) => self.read_sifted(sifted, &mut page)?,
                 _ => break,
             };
         }
 
         self.remaining = page.remaining;
-        let finished = self.remaining == 0 || matches!(state, State::Ready(_));
+        let finished = self.remaining == 0 || matches!(state, ExecutorPhase::Ready(_));
         self.state = state;
         Ok((page.results, finished))
     }
 
     /// Adds the documents after an id to a page, one by one. Returns where to continue: when the
     /// page is full, or when matches are so rare that it pays to sift the next documents.
-    fn scan_on(&mut self, after: Option<&DocumentId>, page: &mut ScanPage) -> Result<State> {
+    fn scan_on(
+        &mut self,
+        after: Option<&DocumentId>,
+        page: &mut ScanPage,
+    ) -> Result<ExecutorPhase> {
         let filter = self.lambdas.filter.as_ref();
         let notable =
             |page: &ScanPage, skipped: &Skipped| page.results.len() as u64 + skipped.count;
@@ -62,7 +66,7 @@ impl<S: Source> Execution<S> {
                 if is_last {
                     break;
                 }
-                return Ok(State::Scan(Some(id_of(&document).into())));
+                return Ok(ExecutorPhase::Scan(Some(id_of(&document).into())));
             }
 
             read += 1;
@@ -73,17 +77,17 @@ impl<S: Source> Execution<S> {
                 && let Some(sifted) =
                     sift(&self.source, filter, &last, page.remaining, &self.meter)?
             {
-                return Ok(State::Sifted(sifted));
+                return Ok(ExecutorPhase::Sifted(sifted));
             }
         }
-        Ok(State::Ready(VecDeque::new()))
+        Ok(ExecutorPhase::Ready(VecDeque::new()))
     }
 
     /// Adds the documents that were sifted to a page. Returns where to continue.
-    fn read_sifted(&mut self, mut sifted: Sifted, page: &mut ScanPage) -> Result<State> {
+    fn read_sifted(&mut self, mut sifted: Sifted, page: &mut ScanPage) -> Result<ExecutorPhase> {
         while let Some(id) = sifted.ids.front() {
             if page.is_full() {
-                return Ok(State::Sifted(sifted));
+                return Ok(ExecutorPhase::Sifted(sifted));
             }
             if let Some(document) = self.source.document(id.as_str())?
                 && let Some(found) =
@@ -93,7 +97,9 @@ impl<S: Source> Execution<S> {
             }
             sifted.ids.pop_front();
         }
-        Ok(sifted.next.map_or(State::Ready(VecDeque::new()), |next| State::Scan(Some(next))))
+        Ok(sifted
+            .next
+            .map_or(ExecutorPhase::Ready(VecDeque::new()), |next| ExecutorPhase::Scan(Some(next))))
     }
 }
 

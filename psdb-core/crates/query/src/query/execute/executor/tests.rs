@@ -9,14 +9,14 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{Execution, State, count};
+use super::{Execution, ExecutorPhase, count};
 use crate::codec::entry::IndexedFields;
 use crate::codec::{EncodedDocument, Metadata};
 use crate::query::limits::MEMORY_BYTES;
 use crate::query::plan::point;
 use crate::query::{
     Asked, Brief, Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Meter, Program,
-    Programs, Source, SourceIndex,
+    Programs, QuerySource, SourceIndex,
 };
 use crate::types::{DocumentId, IndexName, Limits, Result, Timestamp};
 
@@ -25,10 +25,10 @@ use crate::types::{DocumentId, IndexName, Limits, Result, Timestamp};
 pub(in crate::query) struct Memory {
     documents: BTreeMap<DocumentId, EncodedDocument>,
     indexes: Vec<(SourceIndex, BTreeMap<Bytes, DocumentId>)>,
-    /// Whether [`Source::count`] returns many more documents than there are, so that the planner
-    /// always prefers an index.
+    /// Whether [`QuerySource::count`] returns many more documents than there are, so that the
+    /// planner always prefers an index.
     is_count_inflated: bool,
-    /// Whether [`Source::bytes`] returns so much that no result seems to fit into memory.
+    /// Whether [`QuerySource::bytes`] returns so much that no result seems to fit into memory.
     are_bytes_inflated: bool,
 }
 
@@ -96,7 +96,7 @@ impl Memory {
     }
 }
 
-impl Source for Memory {
+impl QuerySource for Memory {
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a> {
         let low = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.clone()));
         let documents = self.documents.range((low, Bound::Unbounded));
@@ -367,7 +367,7 @@ fn ids_that_cannot_be_kept_are_scanned_for() {
         execution.meter.keep(MEMORY_BYTES - room);
         let page = execution.next_page(100, usize::MAX).expect("a scan needs no list");
         assert_eq!((page.found.len(), page.finished), (10, true));
-        assert_eq!(matches!(execution.state, State::Ready(_)), is_scan);
+        assert_eq!(matches!(execution.state, ExecutorPhase::Ready(_)), is_scan);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
-use super::{Best, Extreme, HEAD, Head, Partial, State};
+use super::{AggregateState, Best, Extreme, HEAD, Head, Partial};
 use crate::codec::{ValueRef, wire};
 use crate::query::pipeline::job::{Flow, Place, Stop};
 use crate::query::pipeline::numbers::{Number, number, ordered};
@@ -179,7 +179,7 @@ impl Grouper {
 
             for (partial, number) in head.partials.into_iter().zip(1..) {
                 match partial.state {
-                    State::Numbers(mut numbers) => {
+                    AggregateState::Numbers(mut numbers) => {
                         numbers.sort_unstable();
                         for same in numbers.chunk_by(u64::eq) {
                             push(
@@ -189,10 +189,10 @@ impl Grouper {
                             )?;
                         }
                     }
-                    State::Distinct(values) => {
+                    AggregateState::Distinct(values) => {
                         values.iter().try_for_each(|value| push(number, value, &[]))?;
                     }
-                    State::Top(best) => {
+                    AggregateState::Top(best) => {
                         best.rows.iter().try_for_each(|(key, value)| push(number, key, value))?;
                     }
                     _ => {}
@@ -227,27 +227,27 @@ impl<'a> Adding<'a> {
     #[inline]
     fn add(&self, partial: &mut Partial, key: &mut Vec<u8>, sorter: &mut Sorter) -> Flow<isize> {
         let (kind, start) = (self.measure.kind, key.len());
-        if let (Kind::Top(size), State::Top(best)) = (kind, &mut partial.state) {
+        if let (Kind::Top(size), AggregateState::Top(best)) = (kind, &mut partial.state) {
             return self.add_to_top(best, size, key, start);
         }
 
         let Some(value) = self.value()? else { return Ok(0) };
         let mut grown = 0;
         match &mut partial.state {
-            State::Sum(sum) => match number(value)? {
+            AggregateState::Sum(sum) => match number(value)? {
                 Number::Int(number) => sum.add_int(number),
                 Number::Float(number) => sum.add_float(number),
             },
-            State::Moments(sums) => {
+            AggregateState::Moments(sums) => {
                 let number = number(value)?.float();
                 sums[0].add_float(number);
                 sums[1].add_product(number, number);
             }
-            State::Numbers(numbers) => {
+            AggregateState::Numbers(numbers) => {
                 numbers.push(ordered(number(value)?.float()));
                 grown = NUMBER_BYTES;
             }
-            State::Extreme(best) => {
+            AggregateState::Extreme(best) => {
                 value.write_key(key);
                 let rank = best.as_ref().map(|best| best.rank(&key[start..], kind));
                 let is_time = matches!(&value, Computed::New(_, times) if !times.is_empty());
@@ -264,18 +264,18 @@ impl<'a> Adding<'a> {
                     return Ok(size(best) as isize - before as isize);
                 }
             }
-            State::Distinct(values) => {
+            AggregateState::Distinct(values) => {
                 value.write_identity(key);
                 if !values.contains(&key[start..]) {
                     values.insert(key[start..].into());
                     grown = ITEM_BYTES + key.len() - start;
                 }
             }
-            State::Nothing if kind == Kind::Collect => {
+            AggregateState::Nothing if kind == Kind::Collect => {
                 self.place.write(key);
                 sorter.push(key, &[&encoded(value)])?;
             }
-            State::Nothing | State::Top(_) => {}
+            AggregateState::Nothing | AggregateState::Top(_) => {}
         }
         partial.count += 1;
         Ok(grown as isize)
@@ -323,13 +323,13 @@ impl<'a> Adding<'a> {
 fn add_field(partial: &mut Partial, kind: Kind, field: ValueRef<'_>) -> Option<usize> {
     let mut grown = 0;
     match (&mut partial.state, field) {
-        (State::Sum(sum), ValueRef::Int(number)) => sum.add_int(number),
-        (State::Sum(sum), ValueRef::Float(number)) => sum.add_float(number),
-        (State::Numbers(numbers), ValueRef::Float(number)) => {
+        (AggregateState::Sum(sum), ValueRef::Int(number)) => sum.add_int(number),
+        (AggregateState::Sum(sum), ValueRef::Float(number)) => sum.add_float(number),
+        (AggregateState::Numbers(numbers), ValueRef::Float(number)) => {
             numbers.push(ordered(number));
             grown = NUMBER_BYTES;
         }
-        (State::Extreme(Some(best)), _) => {
+        (AggregateState::Extreme(Some(best)), _) => {
             let order = match (field, &best.value) {
                 (ValueRef::Int(number), Value::Int(best)) => number.cmp(best),
                 (ValueRef::Float(number), Value::Float(best)) => number.partial_cmp(best)?,

@@ -47,12 +47,12 @@ struct Head {
 struct Partial {
     /// How many values it has.
     count: u64,
-    state: State,
+    state: AggregateState,
 }
 
 /// What an aggregate keeps. The parts that serde skips become records of their own.
 #[derive(Serialize, Deserialize)]
-enum State {
+enum AggregateState {
     Nothing,
     Sum(Sum),
     /// The sum of the values, and that of their squares.
@@ -83,13 +83,13 @@ struct Best {
 impl Partial {
     fn new(kind: Kind) -> Partial {
         let state = match kind {
-            Kind::Count | Kind::CountValues | Kind::Collect => State::Nothing,
-            Kind::Sum | Kind::Average => State::Sum(Sum::default()),
-            Kind::Stddev => State::Moments(Box::default()),
-            Kind::Min | Kind::Max => State::Extreme(None),
-            Kind::Percentile(_) => State::Numbers(Vec::new()),
-            Kind::CountDistinct => State::Distinct(HashSet::new()),
-            Kind::Top(_) => State::Top(Best::default()),
+            Kind::Count | Kind::CountValues | Kind::Collect => AggregateState::Nothing,
+            Kind::Sum | Kind::Average => AggregateState::Sum(Sum::default()),
+            Kind::Stddev => AggregateState::Moments(Box::default()),
+            Kind::Min | Kind::Max => AggregateState::Extreme(None),
+            Kind::Percentile(_) => AggregateState::Numbers(Vec::new()),
+            Kind::CountDistinct => AggregateState::Distinct(HashSet::new()),
+            Kind::Top(_) => AggregateState::Top(Best::default()),
         };
         Partial { count: 0, state }
     }
@@ -98,11 +98,13 @@ impl Partial {
     fn join(&mut self, other: Partial, kind: Kind) {
         self.count = self.count.saturating_add(other.count);
         match (&mut self.state, other.state) {
-            (State::Sum(sum), State::Sum(more)) => sum.join(&more),
-            (State::Moments(sums), State::Moments(more)) => {
+            (AggregateState::Sum(sum), AggregateState::Sum(more)) => sum.join(&more),
+            (AggregateState::Moments(sums), AggregateState::Moments(more)) => {
                 sums.iter_mut().zip(&*more).for_each(|(sum, more)| sum.join(more));
             }
-            (State::Extreme(best), State::Extreme(Some(other))) => other.compete(best, kind),
+            (AggregateState::Extreme(best), AggregateState::Extreme(Some(other))) => {
+                other.compete(best, kind);
+            }
             _ => {}
         }
     }

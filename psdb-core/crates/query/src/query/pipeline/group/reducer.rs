@@ -2,7 +2,7 @@
 
 #![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
 
-use super::{HEAD, Head, Partial, State};
+use super::{AggregateState, HEAD, Head, Partial};
 use crate::codec::document::Builder;
 use crate::codec::wire;
 use crate::query::pipeline::numbers::{interpolated, overflow, rank, unordered};
@@ -164,13 +164,15 @@ fn finish(kind: Kind, Partial { count, state }: Partial, items: Items) -> Value 
         (Kind::Count | Kind::CountValues, _) => count.into(),
         (Kind::CountDistinct, _) => items.count.into(),
         (Kind::Collect | Kind::Top(_), _) => Value::Array(items.values),
-        (Kind::Sum, State::Sum(sum)) => sum.total(),
-        (Kind::Average, State::Sum(sum)) if count > 0 => sum.average(count),
-        (Kind::Stddev, State::Moments(sums)) if count > 1 => Sum::deviation(&sums, count).into(),
+        (Kind::Sum, AggregateState::Sum(sum)) => sum.total(),
+        (Kind::Average, AggregateState::Sum(sum)) if count > 0 => sum.average(count),
+        (Kind::Stddev, AggregateState::Moments(sums)) if count > 1 => {
+            Sum::deviation(&sums, count).into()
+        }
         (Kind::Percentile(percent), _) if count > 0 => {
             Value::Float(interpolated(items.around, rank(percent, count)))
         }
-        (_, State::Extreme(Some(best))) => best.value,
+        (_, AggregateState::Extreme(Some(best))) => best.value,
         _ => Value::Null,
     }
 }

@@ -31,13 +31,13 @@ pub(super) struct Aggregate {
     count: u64,
     /// About how many bytes it keeps.
     pub(super) bytes: usize,
-    state: State,
+    state: FrameState,
 }
 
 /// The key or the encoded value of a row.
 type Owned = Box<[u8]>;
 
-enum State {
+enum FrameState {
     Nothing,
     /// With the number of its floats.
     Sum(Sum, u64),
@@ -57,14 +57,14 @@ enum State {
 impl Aggregate {
     pub(super) fn new(kind: Kind, shrinks: bool) -> Aggregate {
         let state = match kind {
-            Kind::Count | Kind::CountValues => State::Nothing,
-            Kind::Sum | Kind::Average => State::Sum(Sum::default(), 0),
-            Kind::Stddev => State::Moments(Box::default()),
-            Kind::Min | Kind::Max => State::Extreme(VecDeque::new()),
-            Kind::Percentile(_) => State::Halves(Default::default()),
-            Kind::CountDistinct => State::Distinct(HashMap::new()),
-            Kind::Collect => State::List(VecDeque::new()),
-            Kind::Top(_) => State::Top(BTreeMap::new()),
+            Kind::Count | Kind::CountValues => FrameState::Nothing,
+            Kind::Sum | Kind::Average => FrameState::Sum(Sum::default(), 0),
+            Kind::Stddev => FrameState::Moments(Box::default()),
+            Kind::Min | Kind::Max => FrameState::Extreme(VecDeque::new()),
+            Kind::Percentile(_) => FrameState::Halves(Default::default()),
+            Kind::CountDistinct => FrameState::Distinct(HashMap::new()),
+            Kind::Collect => FrameState::List(VecDeque::new()),
+            Kind::Top(_) => FrameState::Top(BTreeMap::new()),
         };
         Aggregate { kind, shrinks, count: 0, bytes: 0, state }
     }
@@ -79,9 +79,9 @@ impl Aggregate {
 
         self.count += 1;
         match &mut self.state {
-            State::Nothing => {}
-            State::Sum(..) | State::Moments(_) => self.add_number(value, 1)?,
-            State::Extreme(candidates) => {
+            FrameState::Nothing => {}
+            FrameState::Sum(..) | FrameState::Moments(_) => self.add_number(value, 1)?,
+            FrameState::Extreme(candidates) => {
                 let beats =
                     |other: &[u8]| if self.kind == Kind::Max { key > other } else { key < other };
                 while let Some((_, worse)) = candidates.pop_back_if(|(_, last)| beats(&last.0)) {
@@ -92,25 +92,25 @@ impl Aggregate {
                     self.bytes += item_bytes(key, value);
                 }
             }
-            State::Halves([low, high]) => {
+            FrameState::Halves([low, high]) => {
                 let number = (ordered(float(value)?), position);
                 let is_low = low.last().is_some_and(|last| number < *last);
                 if is_low { low } else { high }.insert(number);
                 self.bytes += NUMBER_BYTES;
             }
 
-            State::Distinct(counts) => match counts.get_mut(key) {
+            FrameState::Distinct(counts) => match counts.get_mut(key) {
                 Some(count) => *count += 1,
                 None => {
                     counts.insert(key.into(), 1);
                     self.bytes += item_bytes(key, &[]);
                 }
             },
-            State::List(values) => {
+            FrameState::List(values) => {
                 values.push_back(value.into());
                 self.bytes += item_bytes(&[], value);
             }
-            State::Top(rows) => {
+            FrameState::Top(rows) => {
                 rows.insert((key.into(), position), value.into());
                 self.bytes += item_bytes(key, value);
                 if !self.shrinks
@@ -134,32 +134,32 @@ impl Aggregate {
 
         self.count -= 1;
         match &mut self.state {
-            State::Nothing => {}
-            State::Sum(..) | State::Moments(_) => self.add_number(value, -1)?,
-            State::Extreme(candidates) => {
+            FrameState::Nothing => {}
+            FrameState::Sum(..) | FrameState::Moments(_) => self.add_number(value, -1)?,
+            FrameState::Extreme(candidates) => {
                 if candidates.pop_front_if(|first| first.0 == position).is_some() {
                     self.bytes -= item_bytes(key, value);
                 }
             }
-            State::Halves([low, high]) => {
+            FrameState::Halves([low, high]) => {
                 let number = (ordered(float(value)?), position);
                 if !low.remove(&number) {
                     high.remove(&number);
                 }
                 self.bytes -= NUMBER_BYTES;
             }
-            State::Distinct(counts) => match counts.get_mut(key) {
+            FrameState::Distinct(counts) => match counts.get_mut(key) {
                 Some(count @ 2..) => *count -= 1,
                 _ => {
                     counts.remove(key);
                     self.bytes -= item_bytes(key, &[]);
                 }
             },
-            State::List(values) => {
+            FrameState::List(values) => {
                 values.pop_front();
                 self.bytes -= item_bytes(&[], value);
             }
-            State::Top(rows) => {
+            FrameState::Top(rows) => {
                 rows.remove(&(key.into(), position));
                 self.bytes -= item_bytes(key, value);
             }
@@ -172,11 +172,11 @@ impl Aggregate {
         let count = self.count;
         let value = match (self.kind, &mut self.state) {
             (Kind::CountValues, _) => count.into(),
-            (Kind::Sum, State::Sum(sum, _)) => sum.total(),
-            (Kind::Average, State::Sum(sum, _)) if count > 0 => sum.average(count),
-            (_, State::Moments(sums)) if count > 1 => Sum::deviation(sums, count).into(),
-            (_, State::Extreme(best)) => decode(best.front().map_or(&[], |(_, it)| &it.1))?,
-            (Kind::Percentile(percent), State::Halves([low, high])) if count > 0 => {
+            (Kind::Sum, FrameState::Sum(sum, _)) => sum.total(),
+            (Kind::Average, FrameState::Sum(sum, _)) if count > 0 => sum.average(count),
+            (_, FrameState::Moments(sums)) if count > 1 => Sum::deviation(sums, count).into(),
+            (_, FrameState::Extreme(best)) => decode(best.front().map_or(&[], |(_, it)| &it.1))?,
+            (Kind::Percentile(percent), FrameState::Halves([low, high])) if count > 0 => {
                 let rank = rank(percent, count);
                 while low.len() > rank as usize + 1 {
                     high.extend(low.pop_last());
@@ -188,9 +188,9 @@ impl Aggregate {
                     [low.last(), high.first()].map(|it| it.map_or(0.0, |it| unordered(it.0)));
                 Value::Float(interpolated(around, rank))
             }
-            (_, State::Distinct(counts)) => (counts.len() as u64).into(),
-            (_, State::List(values)) => list(values.iter())?,
-            (Kind::Top(size), State::Top(rows)) => list(rows.values().take(size as usize))?,
+            (_, FrameState::Distinct(counts)) => (counts.len() as u64).into(),
+            (_, FrameState::List(values)) => list(values.iter())?,
+            (Kind::Top(size), FrameState::Top(rows)) => list(rows.values().take(size as usize))?,
             _ => Value::Null,
         };
         match value {
@@ -203,7 +203,7 @@ impl Aggregate {
     #[inline]
     fn add_number(&mut self, value: &[u8], sign: i8) -> Result<()> {
         match &mut self.state {
-            State::Sum(sum, floats) => match decode(value)? {
+            FrameState::Sum(sum, floats) => match decode(value)? {
                 Value::Int(number) => sum.add_int(number.wrapping_mul(sign.into())),
                 Value::Float(number) => {
                     sum.add_float(number * f64::from(sign));
@@ -214,7 +214,7 @@ impl Aggregate {
                 }
                 _ => return Err(damaged()),
             },
-            State::Moments(sums) => {
+            FrameState::Moments(sums) => {
                 let number = float(value)?;
                 sums[0].add_float(number * f64::from(sign));
                 sums[1].add_product(number * f64::from(sign), number);
