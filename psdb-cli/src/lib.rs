@@ -74,7 +74,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a command line, once in a process, and returns its exit code. `manual` is the folder with
 /// the pages that errors name, if it is not where the packages put it.
-#[doc(hidden)]
 pub fn main(words: Vec<OsString>, manual: Option<PathBuf>) -> u8 {
     pages::install(manual);
     // A write beyond the limit for the size of files then fails, instead of killing the process.

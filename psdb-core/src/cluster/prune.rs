@@ -91,7 +91,6 @@ impl PruneBackups {
     }
 }
 
-#[doc(hidden)]
 impl PruneBackups {
     /// Uses another clock and another disk, such as simulated ones in a test.
     pub fn within(mut self, env: Env, disk: Arc<dyn Disk>) -> PruneBackups {

@@ -214,7 +214,6 @@ impl CreateIndex {
     }
 }
 
-#[doc(hidden)]
 impl CreateIndex {
     /// Says that the fields are those of an export, where a name may look like a lambda.
     pub fn exported(mut self) -> Self {
@@ -223,7 +222,7 @@ impl CreateIndex {
     }
 
     /// Gives an unknown outcome to the error of an index that waits for space, since the index
-    /// stays. This is for front ends: Rust programs are promised a plain [`Error::DiskFull`].
+    /// stays. Without this option the error is a plain [`Error::DiskFull`].
     pub fn exact_outcome(mut self) -> Self {
         self.has_exact_outcome = true;
         self

@@ -271,7 +271,6 @@ impl Lock {
     }
 }
 
-#[doc(hidden)]
 impl Lock {
     /// As [`Lock::acquire`], for a node whose user can lose its permission while it waits.
     ///

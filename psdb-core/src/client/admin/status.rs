@@ -67,7 +67,6 @@ impl ClusterStatus {
     }
 }
 
-#[doc(hidden)]
 impl ClusterStatus {
     /// Makes a status of these parts. Programs that display a status need it in their tests.
     pub fn new(

@@ -151,7 +151,6 @@ impl NamedRequest {
     }
 }
 
-#[doc(hidden)]
 impl NamedRequest {
     /// Declares that each inserted document has an `_id` made from this key. Such documents can be
     /// inserted again at any time. If another document has the `_id`, the insertion fails with

@@ -34,9 +34,12 @@ impl InsertManyError {
     }
 }
 
-#[doc(hidden)]
 impl InsertManyError {
-    /// The end of a call whose documents have these results.
+    /// Turns the results of single documents into the result of their whole call.
+    ///
+    /// # Errors
+    ///
+    /// If any of the results is an error.
     pub fn check(results: Vec<Result<Inserted>>) -> Result<Vec<Inserted>, InsertManyError> {
         let errors = || results.iter().filter_map(|result| result.as_ref().err());
         let Some(first) = errors().next() else {
