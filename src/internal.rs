@@ -1,6 +1,8 @@
 //! What the programs and the tests of PSDB need beyond the API. It may change in any release.
 
 pub use psdb_core::internal::*;
+#[cfg(feature = "files")]
+pub use psdb_files::for_programs as files;
 pub use psdb_operations::duration;
 pub use psdb_operations::encryption::client_env;
 

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use psdb::cluster::PruneBackups;
 use psdb::files::{
     ColumnType, Export, ExportOptions, FailedDocument, FileError, FileFormat, Header, Import,
-    ImportEvent, ImportOptions, ImportRoom, ImportSummary, Mark, OnConflict,
+    ImportEvent, ImportOptions, ImportSummary, Mark, OnConflict,
 };
+use psdb::internal::files::ImportRoom;
 use psdb::{Cluster, Error, Result, backup_disk};
 use pyo3::prelude::*;
 use serde_json::json;
@@ -76,7 +77,7 @@ impl Files {
         let is_dry = options.dry_run;
         let room = ImportRoom::default().with_copies(std::mem::take(&mut copies.borrow_mut().0));
         let import = Import::from_paths(&paths).options(options.checked().or_raise(py)?);
-        let import = import.within(room);
+        let import = room.admit(import);
         self.0.call(py, async move |client| {
             let (mut errors, mut notes) = (Vec::new(), Vec::new());
             let mut first_failure = None;

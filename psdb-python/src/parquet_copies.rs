@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use pyo3::prelude::*;
 
 #[pyclass(module = "psdb._native")]
-pub(crate) struct ParquetCopies(pub(crate) psdb::files::ParquetCopies);
+pub(crate) struct ParquetCopies(pub(crate) psdb::internal::files::ParquetCopies);
 
 #[pymethods]
 impl ParquetCopies {
     #[new]
     fn new() -> ParquetCopies {
-        ParquetCopies(psdb::files::ParquetCopies::default())
+        ParquetCopies(psdb::internal::files::ParquetCopies::default())
     }
 
     fn append(&mut self, py: Python<'_>, original: PathBuf, bytes: &[u8]) -> PyResult<()> {

@@ -92,7 +92,7 @@ impl Attempts {
     #[new]
     fn new(py: Python<'_>, client: &Client) -> PyResult<Attempts> {
         let (process, core) = client.core(py)?;
-        let attempt = process.inside(|| core.first_attempt()).or_raise(py)?;
+        let attempt = process.inside(|| Attempt::first(&core)).or_raise(py)?;
         let attempt = Arc::new(Mutex::new(Some(attempt)));
         Ok(Attempts { client: client.clone(), attempt: process.local(attempt) })
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::env::Env;
-use psdb_core::{Client, Cluster, EncryptionKey, Error, Outcome, Result};
+use psdb_core::internal::cluster::embedded_client;
+use psdb_core::{Client, EncryptionKey, Error, Outcome, Result};
 use tokio::sync::watch;
 
 use super::OpenOptions;
@@ -36,7 +37,7 @@ impl Place {
         let (route, publisher) = OwnerRoute::new();
         let (stop, stopped) = watch::channel(false);
         let stop = Arc::new(stop);
-        let client = Cluster::embedded_client(
+        let client = embedded_client(
             env.clone(),
             directory.path(),
             route.clone(),

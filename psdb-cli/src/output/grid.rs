@@ -12,7 +12,7 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use super::controls::one_line;
 use super::layout::Colors;
-use psdb::files::columns::Fields;
+use psdb::internal::files::columns::Fields;
 
 /// A column whose values are cut has at least this width.
 const NARROWEST_COLUMN: usize = 12;
@@ -183,7 +183,7 @@ mod tests {
 
     use super::grid;
     use crate::output::layout::Colors;
-    use psdb::files::columns::{Columns, Fields, fields};
+    use psdb::internal::files::columns::{Columns, Fields, fields};
 
     fn films() -> (Vec<String>, Vec<Fields>) {
         let rows: Vec<Fields> = [

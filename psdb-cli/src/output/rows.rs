@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Json;
 use super::simple::table;
 use psdb::files::Formula;
-use psdb::files::columns::{self, Columns, Fields, fields};
+use psdb::internal::files::columns::{self, Columns, Fields, fields};
 
 /// The largest number of documents in one table.
 pub(super) const TABLE_ROWS: usize = 1_000;

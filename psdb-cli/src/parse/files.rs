@@ -9,7 +9,8 @@
 //! A name with ` --` inside needs quotes. Whether `import a.csv b.csv` names one file or two
 //! depends on the files that exist, so the command decides that when it runs.
 
-use psdb::files::{ExportOptions, FileFormat, ImportOptions};
+use psdb::files::{ExportOptions, ImportOptions};
+use psdb::internal::files::{format_of_option, set_import_option};
 
 use super::scanner;
 use super::tokens::Tokens;
@@ -26,7 +27,7 @@ impl<'a> Parser<'a> {
         while let Some((name, value)) = self.option(&mut files)? {
             match name {
                 "--dry-run" => dry_run = true,
-                _ => options.set(name, &mut || self.value(name, value))?,
+                _ => set_import_option(&mut options, name, &mut || self.value(name, value))?,
             }
         }
         Ok(Import { files: self.needed(files)?, options, dry_run })
@@ -39,7 +40,7 @@ impl<'a> Parser<'a> {
             match name {
                 "--format" => once(
                     &mut options.format,
-                    FileFormat::of_option(&self.value(name, value)?)?,
+                    format_of_option(&self.value(name, value)?)?,
                     "'--format'",
                 )?,
                 "--for-spreadsheets" => options.for_spreadsheets = true,

@@ -99,12 +99,12 @@ pub use crate::protocol::{
 pub(crate) use write::atomic::tests::check_keys_from_before_the_upgrade;
 
 pub(crate) mod internal {
-    pub use crate::client::pipeline::DocumentFile;
+    pub use crate::client::pipeline::{DocumentFile, pipeline_with_file, pipeline_with_local_env};
     pub use crate::client::read::find::Search;
     pub use crate::client::transaction::Attempt;
     pub use crate::client::typed::DocumentType;
-    pub use crate::client::write::many::ManyFields;
-    pub use crate::client::write::runs::UniqueValues;
+    pub use crate::client::write::many::{ManyFields, update_many_with};
+    pub use crate::client::write::runs::{UniqueValues, independent_runs};
 }
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches
@@ -175,40 +175,6 @@ impl Client {
     /// The database called `name`, which need not exist yet; nothing is sent.
     pub fn database(&self, name: &str) -> Database {
         Database::new(self, name)
-    }
-}
-
-#[doc(hidden)]
-impl Client {
-    /// Makes this the client of the node at `address`, which it then asks for the masters, too.
-    #[must_use]
-    pub fn of_node(self, address: Address) -> Client {
-        self.router.own_node.get_or_init(|| address);
-        self
-    }
-
-    /// The time of this client's clock, for which `now` stands in a lambda.
-    pub fn now(&self) -> crate::types::Timestamp {
-        self.router.env().now()
-    }
-
-    /// The same client for a server that writes on behalf of a user: the keys that are given to
-    /// [`Client::named`] from now on belong to this user.
-    ///
-    /// Applications do not need this. A node knows the user of each of their requests.
-    pub fn on_behalf_of(&self, user: UserKey) -> Client {
-        Client { user: Some(user), ..self.clone() }
-    }
-
-    /// Whether this client is outside of any transaction and snapshot.
-    pub fn stands_alone(&self) -> bool {
-        self.scope.stands_alone()
-    }
-
-    /// Waits until the nodes know of the queries, snapshots, transactions and lock claims that have
-    /// ended. Without this, a process that exits leaves what they hold there, until it expires.
-    pub async fn queries_stopped(&self) {
-        self.router.stopping.closed().await;
     }
 }
 

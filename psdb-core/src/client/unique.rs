@@ -16,6 +16,7 @@ use super::scope::Scope;
 use super::transaction::{Editing, Transaction};
 use super::write::insert::NewDocument;
 use crate::codec::EncodedDocument;
+use crate::codec::to_marked_value;
 use crate::protocol::{Edit, Fields, IndexDefinition};
 use crate::query::{Bindings, check_names, id_of};
 use crate::shard::UniqueKey;
@@ -56,7 +57,7 @@ impl<T: FromDocument> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn get_by<S: Serialize + ?Sized>(&self, index: &str, value: &S) -> Result<Option<T>> {
-        let value = Value::from_marked(value)?.0;
+        let value = to_marked_value(value)?.0;
         self.untyped().owner_of(index, value).await?.map(T::from_document).transpose()
     }
 

@@ -77,21 +77,20 @@ pub(super) fn start(
     })
 }
 
-#[doc(hidden)]
-impl Cluster {
-    /// Returns a client of the embedded database in `path`, which it reaches through `transport`.
-    /// The client keeps `owner` alive, as does everything that it makes.
-    pub fn embedded_client(
-        env: Env,
-        path: &Path,
-        transport: Arc<dyn Transport>,
-        options: ClientOptions,
-        owner: Arc<dyn Send + Sync>,
-    ) -> Client {
-        env.spill_into(path);
-        Client::new(env, transport, vec![Address::from(NODE_NAME)], options).keeping(owner)
-    }
+/// Returns a client of the embedded database in `path`, which it reaches through `transport`.
+/// The client keeps `owner` alive, as does everything that it makes.
+pub fn embedded_client(
+    env: Env,
+    path: &Path,
+    transport: Arc<dyn Transport>,
+    options: ClientOptions,
+    owner: Arc<dyn Send + Sync>,
+) -> Client {
+    env.spill_into(path);
+    Client::new(env, transport, vec![Address::from(NODE_NAME)], options).keeping(owner)
+}
 
+impl Cluster {
     /// Waits until all replicas can answer, with all features of this release. The error says why
     /// one cannot.
     async fn wait_until_served(&self) -> Result<()> {

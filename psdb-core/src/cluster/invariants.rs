@@ -27,9 +27,7 @@ use crate::shard::{Shard, ShardView, owner_in};
 use crate::sharding::document_ring;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::transport::BoxFuture;
-use crate::transport::in_process::Traffic;
 use crate::types::{Error, GroupId, LogIndex, Outcome, Result, ShardId, Term};
-use crate::worker::{TransactionFigures, Worker};
 
 /// How long [`Cluster::settle`] waits between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -252,7 +250,7 @@ impl Cluster {
         })
     }
 
-    async fn statuses(&self, group: GroupId) -> BTreeMap<String, GroupStatus> {
+    pub(super) async fn statuses(&self, group: GroupId) -> BTreeMap<String, GroupStatus> {
         let nodes = self.0.nodes.lock().await;
         let mut statuses = BTreeMap::new();
         for (name, node) in nodes.iter() {
@@ -304,50 +302,6 @@ impl Cluster {
     pub async fn failure(&self, node: &str) -> Result<Option<Error>> {
         let nodes = self.0.nodes.lock().await;
         Ok(find(&nodes, node)?.failure())
-    }
-}
-
-#[doc(hidden)]
-impl Cluster {
-    /// The status of each running replica of `shard`, by the name of its node.
-    pub async fn shard_status(&self, shard: ShardId) -> BTreeMap<String, GroupStatus> {
-        self.statuses(GroupId::of_shard(shard)).await
-    }
-
-    /// The status of each running master's replica of the metadata, by the master's name.
-    pub async fn master_status(&self) -> BTreeMap<String, GroupStatus> {
-        self.statuses(GroupId::METADATA).await
-    }
-
-    /// How many Raft messages were sent so far, and in how many bundles.
-    pub fn raft_traffic(&self) -> Traffic {
-        self.0.network.traffic()
-    }
-
-    /// Returns how many queries run on a worker, and how many cursors wait there for their clients.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::NodeNotFound`].
-    pub async fn queries(&self, node: &str) -> Result<(usize, usize)> {
-        let nodes = self.0.nodes.lock().await;
-        let handler = find(&nodes, node)?.handler();
-        let worker = handler.and_then(|handler| handler.worker.as_ref());
-        Ok(worker.map(Worker::queries).unwrap_or_default())
-    }
-
-    /// The sums of the figures about transactions of all running workers.
-    pub async fn transactions(&self) -> TransactionFigures {
-        let nodes = self.0.nodes.lock().await;
-        let mut sum = TransactionFigures::default();
-        for worker in nodes.values().filter_map(|node| node.handler()?.worker.as_ref()) {
-            let figures = worker.transactions();
-            sum.committed += figures.committed;
-            sum.conflicts += figures.conflicts;
-            sum.recovered += figures.recovered;
-            sum.prepared += figures.prepared;
-        }
-        sum
     }
 }
 

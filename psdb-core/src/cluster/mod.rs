@@ -28,6 +28,7 @@ mod roster;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,11 +37,14 @@ use tokio::sync::Mutex;
 
 use crate::client::{Client, ClientOptions};
 use crate::env::{DiskStats, Env};
+use crate::master::Master;
 use crate::protocol::WorkerTraits;
+use crate::raft::{GroupStatus, RepairFigures};
 use crate::sorted::SortedMap;
-use crate::transport::in_process::Network;
+use crate::transport::in_process::{Network, Traffic};
 use crate::transport::{BoxFuture, Transport};
-use crate::types::{Address, Error, Result, validate_node_name};
+use crate::types::{Address, Error, GroupId, Result, ShardId, validate_node_name};
+use crate::worker::{TransactionFigures, Worker};
 
 pub use crate::backup::PrunedBackups;
 pub use backup::{FailedCheck, VerifiedBackup, VerifyBackup};
@@ -51,6 +55,7 @@ pub use prune::PruneBackups;
 pub(crate) use internal::*;
 
 pub(crate) mod internal {
+    pub use crate::cluster::embedded::embedded_client;
     pub use crate::cluster::node::NodeHandler;
     pub use crate::cluster::report::{GroupReport, MetadataReport, NodeReport};
 }
@@ -309,6 +314,79 @@ impl Cluster {
     pub async fn add_worker_with(&self, name: &str, traits: WorkerTraits) -> Result<()> {
         let node = Node::new(name, NodeRole::Worker, &self.0.settings, &self.0.env);
         self.add_node(name, node.with_traits(traits)).await
+    }
+
+    /// The status of each running replica of `shard`, by the name of its node.
+    pub async fn shard_status(&self, shard: ShardId) -> BTreeMap<String, GroupStatus> {
+        self.statuses(GroupId::of_shard(shard)).await
+    }
+
+    /// The status of each running master's replica of the metadata, by the master's name.
+    pub async fn master_status(&self) -> BTreeMap<String, GroupStatus> {
+        self.statuses(GroupId::METADATA).await
+    }
+
+    /// How many Raft messages were sent so far, and in how many bundles.
+    pub fn raft_traffic(&self) -> Traffic {
+        self.0.network.traffic()
+    }
+
+    /// Returns how many queries run on a worker, and how many cursors wait there for their clients.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NodeNotFound`].
+    pub async fn queries(&self, node: &str) -> Result<(usize, usize)> {
+        let nodes = self.0.nodes.lock().await;
+        let handler = find(&nodes, node)?.handler();
+        let worker = handler.and_then(|handler| handler.worker.as_ref());
+        Ok(worker.map(Worker::queries).unwrap_or_default())
+    }
+
+    /// The sums of the figures about transactions of all running workers.
+    pub async fn transactions(&self) -> TransactionFigures {
+        let nodes = self.0.nodes.lock().await;
+        let mut sum = TransactionFigures::default();
+        for worker in nodes.values().filter_map(|node| node.handler()?.worker.as_ref()) {
+            let figures = TransactionFigures::of(worker);
+            sum.committed += figures.committed;
+            sum.conflicts += figures.conflicts;
+            sum.recovered += figures.recovered;
+            sum.prepared += figures.prepared;
+        }
+        sum
+    }
+
+    /// Returns the current state of every running node, by name.
+    pub async fn reports(&self) -> BTreeMap<String, NodeReport> {
+        let nodes = self.0.nodes.lock().await;
+        let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
+        running.map(|(name, handler)| (name.clone(), handler.report())).collect()
+    }
+
+    /// Returns the figures about damage in the page files of every running node, by name.
+    pub async fn repairs(&self) -> BTreeMap<String, RepairFigures> {
+        let nodes = self.0.nodes.lock().await;
+        let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
+        running.map(|(name, handler)| (name.clone(), handler.repairs())).collect()
+    }
+
+    /// Returns what `ask` reads of every running master, by name.
+    pub async fn ask_masters<T>(&self, ask: fn(&Master) -> T) -> BTreeMap<String, T> {
+        let nodes = self.0.nodes.lock().await;
+        let answers = nodes
+            .iter()
+            .filter_map(|(name, node)| Some((name.clone(), ask(node.handler()?.master.as_ref()?))));
+        answers.collect()
+    }
+
+    /// Returns what `ask` reads of every running worker, by name.
+    pub async fn ask_workers<T>(&self, ask: fn(&Worker) -> T) -> BTreeMap<String, T> {
+        let nodes = self.0.nodes.lock().await;
+        let answers = nodes
+            .iter()
+            .filter_map(|(name, node)| Some((name.clone(), ask(node.handler()?.worker.as_ref()?))));
+        answers.collect()
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Cluster, NodeHandler};
+use super::NodeHandler;
 use crate::master::Master;
 use crate::metadata::Metadata;
 use crate::protocol::{ShardStats, WorkerStatus};
@@ -80,41 +80,6 @@ impl NodeHandler {
         let of_master = self.master.as_ref().map(Master::repairs);
         let repairs = of_master.or(self.worker.as_ref().map(Worker::repairs));
         repairs.map(Repairs::figures).unwrap_or_default()
-    }
-}
-
-#[doc(hidden)]
-impl Cluster {
-    /// Returns the current state of every running node, by name.
-    pub async fn reports(&self) -> BTreeMap<String, NodeReport> {
-        let nodes = self.0.nodes.lock().await;
-        let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
-        running.map(|(name, handler)| (name.clone(), handler.report())).collect()
-    }
-
-    /// Returns the figures about damage in the page files of every running node, by name.
-    pub async fn repairs(&self) -> BTreeMap<String, RepairFigures> {
-        let nodes = self.0.nodes.lock().await;
-        let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
-        running.map(|(name, handler)| (name.clone(), handler.repairs())).collect()
-    }
-
-    /// Returns what `ask` reads of every running master, by name.
-    pub async fn ask_masters<T>(&self, ask: fn(&Master) -> T) -> BTreeMap<String, T> {
-        let nodes = self.0.nodes.lock().await;
-        let answers = nodes
-            .iter()
-            .filter_map(|(name, node)| Some((name.clone(), ask(node.handler()?.master.as_ref()?))));
-        answers.collect()
-    }
-
-    /// Returns what `ask` reads of every running worker, by name.
-    pub async fn ask_workers<T>(&self, ask: fn(&Worker) -> T) -> BTreeMap<String, T> {
-        let nodes = self.0.nodes.lock().await;
-        let answers = nodes
-            .iter()
-            .filter_map(|(name, node)| Some((name.clone(), ask(node.handler()?.worker.as_ref()?))));
-        answers.collect()
     }
 }
 

@@ -20,7 +20,7 @@ use crate::metadata::Metadata;
 use crate::protocol::{
     Condition, FilesCheck, Finding, NodeCheck, NodeProblem, Symptom, WorkerStatus,
 };
-use crate::raft::{BASE_LEVEL, LogHome};
+use crate::raft::{BASE_LEVEL, LogHome, check_storage};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::types::NodeId;
 
@@ -81,7 +81,7 @@ impl Core {
         let time = NodeCheck::time_within(timeout);
         let measured = FilesCheck::of(&self.directory, time);
         let (storage, replica, (files, keys)) =
-            join3(home.check_storage(time), self.group.check(time), measured).await;
+            join3(check_storage(home, time), self.group.check(time), measured).await;
         let full = self.group.is_disk_full().then(disk_full);
         let problems = storage.or(keys).into_iter().chain(full).chain(self.repairs.findings());
         let problems = problems.map(String::from).collect();

@@ -1,6 +1,6 @@
 //! What a worker has answered since its start, which it tells on request.
 //!
-//! **See also:** `worker::activity`, which counts, and `client::admin::activity`, which asks.
+//! **See also:** `worker::activity`, which counts, and `Client::activity`, which asks.
 
 use std::time::Duration;
 

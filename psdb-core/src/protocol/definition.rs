@@ -148,10 +148,9 @@ impl<'a> Definition<'a> {
     }
 }
 
-#[doc(hidden)]
 impl IndexDefinition {
     /// Returns what it defines.
-    pub fn meaning(&self) -> Definition<'_> {
+    pub(crate) fn meaning(&self) -> Definition<'_> {
         self.into()
     }
 

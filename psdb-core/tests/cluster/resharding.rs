@@ -369,7 +369,11 @@ async fn a_feed_continues_and_undo_ends() {
     }
     users.disable_feed().await.expect("switches it off");
     eventually(&cluster, "the former feeds are dropped", || async {
-        cluster.ask_workers(psdb_core::Worker::feeds).await.values().all(Vec::is_empty)
+        cluster
+            .ask_workers(psdb_core::internal::worker::FeedFigures::of)
+            .await
+            .values()
+            .all(Vec::is_empty)
     })
     .await;
 }

@@ -8,7 +8,8 @@ use std::fmt::Write as _;
 
 use psdb::IndexName;
 use psdb::internal::protocol::{
-    AccessChange, AccessRequest, DefinitionName, IndexDefinition, MasterRequest, Need, Operation,
+    AccessChange, AccessRequest, Definition, DefinitionName, IndexDefinition, MasterRequest, Need,
+    Operation,
 };
 use psdb::internal::wire::audit_value::AuditValue;
 
@@ -108,7 +109,7 @@ pub(crate) fn describe_new_user(name: &str, rights: &[String]) -> String {
 
 /// Says how the indexes and constraints of a database change. A new constraint takes two steps.
 fn differences(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> String {
-    let is_pending = |it: &IndexDefinition| it.meaning().pending().is_some();
+    let is_pending = |it: &IndexDefinition| Definition::from(it).pending().is_some();
     let mut changes = Vec::new();
     let mut changed = BTreeSet::new();
     for new in wanted.iter().filter(|new| !known.contains(new)) {

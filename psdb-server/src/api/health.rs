@@ -19,7 +19,7 @@ use futures_util::Stream;
 use futures_util::stream::unfold;
 use psdb::internal::env::Instant;
 use psdb::internal::protocol::{ShardInfo, WorkerStatus};
-use psdb::internal::raft::LogHome;
+use psdb::internal::raft::{LogHome, check_storage};
 use psdb::{Address, Client};
 use tokio::sync::Mutex;
 use tonic::server::NamedService;
@@ -190,7 +190,7 @@ impl Api {
         }
 
         let client = self.client.with_timeout(timeout);
-        let storage = async { self.readiness.home.as_ref()?.check_storage(timeout).await };
+        let storage = async { check_storage(self.readiness.home.as_ref()?, timeout).await };
         let (is_writable, problem) = tokio::join!(accepts_writes(&client), storage);
         let ready = is_writable && problem.is_none();
         *last_check = Some((Instant::now(), ready));

@@ -91,7 +91,7 @@ pub(crate) struct Api {
     readiness: health::Readiness,
     transactions: OpenTransactions,
     imports: files::FileTurns,
-    import_room: psdb::files::ImportRoom,
+    import_room: psdb::internal::files::ImportRoom,
     exports: files::FileTurns,
     /// The cluster in this process, if it may have faults.
     dev: Option<Arc<dyn console::Faults>>,
@@ -108,7 +108,7 @@ impl Api {
         stopping: watch::Receiver<bool>,
     ) -> Api {
         let node: Arc<str> = node.into();
-        let import_room = psdb::files::ImportRoom::of(env.clone());
+        let import_room = psdb::internal::files::ImportRoom::of(env.clone());
         let transactions = OpenTransactions::start(env, node.clone());
         Api {
             client,

@@ -59,9 +59,9 @@ pub(super) struct WorkerFigures {
 impl WorkerFigures {
     fn of(worker: &Worker) -> WorkerFigures {
         WorkerFigures {
-            transactions: worker.transactions(),
-            expiry: worker.expiry(),
-            feeds: worker.feeds(),
+            transactions: TransactionFigures::of(worker),
+            expiry: ExpiryFigures::of(worker),
+            feeds: FeedFigures::of(worker),
         }
     }
 }

@@ -52,8 +52,7 @@
 mod atomic_file;
 mod batches;
 mod bson;
-#[doc(hidden)]
-pub mod columns;
+pub(crate) mod columns;
 mod csv;
 mod document;
 mod document_reader;
@@ -63,15 +62,15 @@ mod export;
 mod extended_json;
 mod file_sequence;
 mod format;
-mod import;
+pub(crate) mod import;
 mod input;
 mod json;
 mod non_finite;
 #[cfg(feature = "parquet")]
 mod parquet;
-mod parquet_copies;
+pub(crate) mod parquet_copies;
 mod pattern;
-mod room;
+pub(crate) mod room;
 mod sorted;
 mod source;
 mod spool;
@@ -89,8 +88,4 @@ pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict, PipelineFile,
 };
-#[doc(hidden)]
-pub use parquet_copies::ParquetCopies;
 pub use pattern::matching_paths;
-#[doc(hidden)]
-pub use room::ImportRoom;

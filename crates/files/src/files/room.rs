@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{FileError, ParquetCopies};
+use super::FileError;
+use super::parquet_copies::ParquetCopies;
 use crate::Error;
 use crate::env::Env;
 use crate::internal::env::TemporaryFile;

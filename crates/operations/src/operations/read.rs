@@ -7,7 +7,7 @@ use psdb_core::client::{
     Count, Cursor, Pipeline, PipelineCursor, ResultPage, SelectedCursor, Stale,
 };
 use psdb_core::env::Env;
-use psdb_core::internal::client::Search;
+use psdb_core::internal::client::{Search, pipeline_with_file, pipeline_with_local_env};
 use psdb_core::internal::protocol::SkippedDocuments;
 use psdb_core::query::pipeline::PipelineSpec;
 use psdb_core::query::{Lambda, Parameters, PlanTree, QuerySpec};
@@ -115,14 +115,16 @@ impl Documents {
         let all = self.stale().map_or_else(|| self.database.pipeline(), |stale| stale.pipeline());
         let Some(files) = &self.files else { return all.described_by(spec) };
         let is_local = !files.is_empty() || !spec.reads_database();
-        let all = if is_local { all.with_local_env(Env::real()) } else { all };
-        let add = |all: Pipeline, (name, file): &(String, _)| all.with_file(name, Arc::clone(file));
+        let all = if is_local { pipeline_with_local_env(all, Env::real()) } else { all };
+        let add = |all: Pipeline, (name, file): &(String, _)| {
+            pipeline_with_file(all, name, Arc::clone(file))
+        };
         files.iter().fold(all, add).described_by(spec)
     }
 
     fn search(&self, spec: QuerySpec) -> Search {
         let all = self.stale().map_or_else(|| self.database.find_all(), |stale| stale.find_all());
-        all.described_by(spec)
+        Search::of(all, spec)
     }
 }
 

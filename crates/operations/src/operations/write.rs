@@ -1,7 +1,7 @@
 //! Changes of stored documents: of one by its id, of the first that matches, or of all that match.
 
 use psdb_core::client::{FindOneAnd, Inserted, Updated, WriteOne};
-use psdb_core::internal::client::ManyFields;
+use psdb_core::internal::client::{ManyFields, update_many_with};
 use psdb_core::internal::codec::EncodedDocument;
 use psdb_core::internal::protocol::{Returned, SkippedDocuments};
 use psdb_core::query::{Lambda, Parameters, QuerySpec, lambda};
@@ -177,7 +177,8 @@ impl Documents {
         let updated = match spec.edit {
             Edit::Update(Patch::Json(json)) => {
                 let filter = with_all(filter, &parameters)?;
-                self.database.update_many_with(filter, ManyFields::Json(&json), spec.unset).await?
+                update_many_with(&self.database, filter, ManyFields::Json(&json), spec.unset)
+                    .await?
             }
             Edit::Update(Patch::Lambda(patch)) => {
                 // Both lambdas may use the same parameters, and each need not use all.
@@ -186,8 +187,7 @@ impl Documents {
                     with_all(lambda, &own)
                 };
                 let (filter, patch) = (with_own(filter)?, with_own(lambda(patch))?);
-                self.database
-                    .update_many_with(filter, ManyFields::Computed(patch), spec.unset)
+                update_many_with(&self.database, filter, ManyFields::Computed(patch), spec.unset)
                     .await?
             }
             Edit::Delete => {

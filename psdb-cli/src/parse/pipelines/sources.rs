@@ -7,6 +7,7 @@ use std::path::Path;
 
 use psdb::Value;
 use psdb::files::ImportOptions;
+use psdb::internal::files::set_import_option;
 use psdb::query::pipeline::{Step, Subpipeline};
 
 use super::{ExpectedToken, Parsed, PipelineToken, Reader, check_path};
@@ -56,7 +57,7 @@ impl Reader<'_> {
             }
             let mut value =
                 || value.map_or_else(|| self.words.whole("a value", &[]), Ok).map(str::to_owned);
-            options.set(name, &mut value)?;
+            set_import_option(&mut options, name, &mut value)?;
         }
         Ok(options)
     }

@@ -2,13 +2,10 @@
 //!
 //! **See also:** the package `psdb`, which hashes passwords and makes tokens.
 
-use std::time::Duration;
-
 use crate::client::Client;
-use crate::client::route::router::attempts_before;
 use crate::protocol::calls;
 use crate::protocol::{AccessChange, AccessRules, NodeProblem, Right};
-use crate::types::{DatabaseId, Error, Outcome, Result};
+use crate::types::{Error, Outcome, Result};
 
 impl Client {
     /// Returns all users, permissions and tokens, without their secrets.
@@ -60,71 +57,5 @@ impl Client {
     /// What nodes warn of.
     pub(crate) async fn warnings(&self) -> Result<Vec<NodeProblem>> {
         self.ask(calls::ListWarnings {}).await
-    }
-}
-
-#[doc(hidden)]
-impl Client {
-    /// As [`Client::change_access`], but returns the nodes that have not confirmed the change.
-    ///
-    /// # Errors
-    ///
-    /// As [`Client::change_access`], if the change may not be stored.
-    pub async fn store_access_change(&self, change: AccessChange) -> Result<Vec<String>> {
-        let request = |request| calls::ChangeAccess { request, change: change.clone() };
-        self.scope.check_alone("changing users")?;
-        let deadline = self.router.deadline(self.timeout);
-        self.router.command_masters_once(&request, deadline, self.idempotency_key).await
-    }
-
-    /// Returns the salt for a new password of `user`, if this client has an idempotency key.
-    ///
-    /// All attempts of the key get the same salt, so the masters can compare their hashes. It
-    /// differs between keys, users and clusters.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unavailable`] when no master answers in time.
-    pub async fn password_salt(&self, user: &str) -> Result<Option<[u8; 16]>> {
-        let Some(key) = self.idempotency_key else { return Ok(None) };
-        let secret = self.router.page_key(self.router.deadline(self.timeout)).await;
-        let secret = secret.map_err(|error| attempts_before(self.idempotency_key).unsent(error))?;
-        Ok(Some(secret.tag(&[b"salt/", &key.hash().to_le_bytes()[..], user.as_bytes()].concat())))
-    }
-
-    /// Returns the rules to the node called `node`, if they are not those of version `known`. Waits
-    /// at most `wait` for a change. Only nodes may ask. `warnings` are those of the node, for
-    /// [`Client::status`].
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unavailable`] when no master answers in time.
-    pub async fn follow_access(
-        &self,
-        node: &str,
-        known: u64,
-        wait: Duration,
-        warnings: Vec<String>,
-    ) -> Result<Option<AccessRules>> {
-        self.ask(calls::FollowAccess { node: node.to_owned(), known, wait, warnings }).await
-    }
-
-    /// Returns the user of this client with its permissions; `None` without a user.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unavailable`] when no master answers in time.
-    pub async fn session(&self) -> Result<Option<(String, Vec<Right>)>> {
-        self.ask(calls::GetSession {}).await
-    }
-
-    /// Returns the ids and names of all databases.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unavailable`] when no master answers in time.
-    pub async fn database_names(&self) -> Result<Vec<(DatabaseId, String)>> {
-        let found = self.ask(calls::ListDatabases {}).await?;
-        Ok(found.into_iter().map(|info| (info.id, info.name)).collect())
     }
 }

@@ -2,12 +2,12 @@
 //! cluster.
 
 pub(super) mod access;
-mod activity;
 mod compaction;
 pub(super) mod constraints;
 pub(super) mod databases;
 mod index_note;
 pub(super) mod indexes;
+mod internal_calls;
 mod last_backup;
 pub(super) mod lock;
 pub(super) mod node_disk;

@@ -6,11 +6,9 @@
 //! **See also:** `types::own_database`, which names them.
 
 use crate::client::{Client, Database};
-use crate::protocol::DatabaseInfo;
 use crate::protocol::calls;
 use crate::types::{Error, OwnDatabase, Result};
 
-#[doc(hidden)]
 impl Client {
     /// One of PSDB's own databases, which need not exist yet; nothing is sent.
     pub(crate) fn own_database(&self, own: OwnDatabase<'_>) -> Database {
@@ -49,15 +47,6 @@ impl Client {
             Err(error) if error.is_not_found() => Ok(()),
             deleted => deleted,
         }
-    }
-
-    /// Those of PSDB's own databases that this client may see.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unavailable`] when no master answers in time.
-    pub async fn own_databases(&self) -> Result<Vec<DatabaseInfo>> {
-        self.ask(calls::ListOwnDatabases {}).await
     }
 }
 

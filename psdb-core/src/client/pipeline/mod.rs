@@ -264,19 +264,20 @@ impl<V> Pipeline<V> {
     }
 }
 
-#[doc(hidden)]
-impl<V> Pipeline<V> {
-    /// Lets `name` stand for a file wherever the pipeline names a database to read.
-    pub fn with_file(mut self, name: &str, file: Arc<dyn DocumentFile>) -> Self {
-        self.request.files.push((name.to_owned(), file));
-        self
-    }
+/// Lets `name` stand for a file wherever the pipeline names a database to read.
+pub fn pipeline_with_file<V>(
+    mut pipeline: Pipeline<V>,
+    name: &str,
+    file: Arc<dyn DocumentFile>,
+) -> Pipeline<V> {
+    pipeline.request.files.push((name.to_owned(), file));
+    pipeline
+}
 
-    /// Lets the steps in the client run and spill in `env` if the database is only in memory.
-    pub fn with_local_env(mut self, env: Env) -> Self {
-        self.request.local_env = Some(env);
-        self
-    }
+/// Lets the steps in the client run and spill in `env` if the database is only in memory.
+pub fn pipeline_with_local_env<V>(mut pipeline: Pipeline<V>, env: Env) -> Pipeline<V> {
+    pipeline.request.local_env = Some(env);
+    pipeline
 }
 
 impl Request {

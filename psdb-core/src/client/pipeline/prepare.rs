@@ -80,7 +80,7 @@ impl Request {
         let (programs, env, now) = (router.programs(), router.env(), router.env().now());
         let compile = |values: &[Value]| {
             let (database, files) = (self.database.name(), &files[..]);
-            self.spec.compile(&Surroundings { programs, env, now, database, files, values })
+            Compiled::of(&self.spec, &Surroundings { programs, env, now, database, files, values })
         };
 
         let (mut values, mut before) = (Vec::new(), Report::default());

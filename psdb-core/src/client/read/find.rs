@@ -23,7 +23,7 @@ use crate::protocol::{After, Query};
 use crate::query::search::ScoredWords;
 use crate::query::{
     Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments, PlanTree,
-    Program, QuerySpec,
+    Program, QuerySpec, compile_query, query_may_score, query_parameter_bytes,
 };
 use crate::transport::BoxFuture;
 use crate::types::{Limits, Result, Value};
@@ -217,21 +217,22 @@ impl<T: FromDocument> Find<T> {
     }
 }
 
-#[doc(hidden)]
-impl Find<Document> {
-    /// The query that `spec` describes, with the database and the staleness of this one.
-    pub fn described_by(self, spec: QuerySpec) -> Search {
-        let find = Find { spec, ..self };
+impl Search {
+    /// The query that `spec` describes, with the database and the staleness of `all`.
+    pub fn of(all: Find<Document>, spec: QuerySpec) -> Search {
+        let find = Find { spec, ..all };
         match find.spec.select {
             Some(_) => Search::Values(Select { find, read: Ok }),
             None => Search::Documents(find),
         }
     }
+}
 
+impl Find<Document> {
     #[inline(never)]
     fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
         Box::pin(async move {
-            if self.spec.may_score() {
+            if query_may_score(&self.spec) {
                 self.fetch_statistics().await?;
             }
             let bindings = Bindings::of(&self.compile()?);
@@ -258,7 +259,7 @@ impl Find<Document> {
     pub(super) async fn fetch_statistics(&mut self) -> Result<Value> {
         let (router, mut spec) = (self.database.router(), self.spec.clone());
         spec.parameters.set_statistics(Value::Null);
-        let programs = spec.compile(router.programs(), router.env().now())?;
+        let programs = compile_query(&mut spec, router.programs(), router.env().now())?;
         let scored = ScoredWords::of(programs.iter().flatten())?;
         let weights = self.database.text_statistics(&scored, self.max_age).await?;
         self.spec.parameters.set_statistics(weights.clone());
@@ -267,7 +268,7 @@ impl Find<Document> {
 
     fn compile(&mut self) -> Result<ByPurpose<Option<Program>>> {
         let router = self.database.router();
-        self.spec.compile(router.programs(), router.env().now())
+        compile_query(&mut self.spec, router.programs(), router.env().now())
     }
 
     /// Starts the query and returns its rows, from the one behind `after`. With `keeps_bytes` the
@@ -305,13 +306,13 @@ impl Find<Document> {
 
     #[inline(never)]
     fn start(mut self, after: Option<After>, keeps_bytes: bool) -> Result<Started> {
-        if self.spec.may_score() && !self.spec.parameters.has_statistics() {
+        if query_may_score(&self.spec) && !self.spec.parameters.has_statistics() {
             return Ok(Started::Asking(self.merge_with_statistics(after, keeps_bytes)));
         }
         let lambdas = self.compile()?;
         let Find { database, spec, max_age, is_feed_snapshot } = self;
         let window = Window { descending: spec.descending, skip: spec.skip, limit: spec.limit };
-        let parameter_bytes = spec.parameter_bytes();
+        let parameter_bytes = query_parameter_bytes(&spec);
         let query = Query { after, ..Query::of(spec) };
 
         if Brief::allows(query.lambdas(), parameter_bytes) {

@@ -21,7 +21,7 @@ use super::page_token::{LIFETIME, PageToken, fingerprint};
 use crate::client::document::{Document, FromDocument};
 use crate::protocol::{After, Query, SkippedDocuments};
 use crate::query::search::ScoredWords;
-use crate::query::{Bindings, Program, Purpose, QuerySpec};
+use crate::query::{Bindings, Program, Purpose, QuerySpec, compile_query, query_may_score};
 use crate::transport::BoxFuture;
 use crate::types::{Error, PlantedBug, Result, Timestamp, Value, is_planted};
 
@@ -149,10 +149,10 @@ fn read_items(
         }
 
         let (router, mut sent) = (find.database.router().clone(), find.spec.clone());
-        if sent.may_score() {
+        if query_may_score(&sent) {
             sent.parameters.set_statistics(Value::Null);
         }
-        let programs = sent.compile(router.programs(), router.env().now())?;
+        let programs = compile_query(&mut sent, router.programs(), router.env().now())?;
         if programs[Purpose::Key as usize].as_ref().is_some_and(Program::is_approximate) {
             let reason = "a sort with candidates=N has no pages, since each could have other \
                           candidates; use a limit";

@@ -146,7 +146,7 @@ impl Client {
         &self,
         run: impl AsyncFnOnce(Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let mut attempt = self.first_attempt()?;
+        let mut attempt = Attempt::first(self)?;
         loop {
             let transaction = attempt.transaction();
             let time = transaction.time_left();
@@ -173,7 +173,7 @@ impl Client {
         &self,
         mut run: impl FnMut(Transaction) -> Result<T>,
     ) -> Result<T> {
-        let mut attempt = self.first_attempt()?;
+        let mut attempt = Attempt::first(self)?;
         loop {
             let result = run(attempt.transaction());
             if attempt.conclude(Some(result.is_ok())).wait()? {
@@ -208,12 +208,11 @@ impl Client {
     }
 }
 
-#[doc(hidden)]
-impl Client {
+impl Attempt {
     /// The first attempt of [`Client::transaction`], for a front end that runs the closure itself.
-    pub fn first_attempt(&self) -> Result<Attempt> {
-        match &self.scope {
-            Scope::Transaction(outer) if self.idempotency_key.is_none() => {
+    pub fn first(client: &Client) -> Result<Attempt> {
+        match &client.scope {
+            Scope::Transaction(outer) if client.idempotency_key.is_none() => {
                 Ok(Attempt::inside(outer))
             }
             Scope::Transaction(_) => Err(Error::InvalidRequest {
@@ -221,7 +220,7 @@ impl Client {
             }),
             scope => {
                 scope.check_alone("a transaction")?;
-                Ok(Attempt::of(self.begin_within(self.timeout.min(Limits::TRANSACTION_TIME))))
+                Ok(Attempt::of(client.begin_within(client.timeout.min(Limits::TRANSACTION_TIME))))
             }
         }
     }

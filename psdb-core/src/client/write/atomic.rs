@@ -20,7 +20,7 @@ use crate::client::database::{Database, shard_of};
 use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::map_cache::Route;
 use crate::client::route::shard_write::{WriteCall, used_before_upgrade};
-use crate::client::transaction::{Name, Transaction};
+use crate::client::transaction::{Attempt, Name, Transaction};
 use crate::client::{Client, scope::Scope};
 use crate::codec::{digest, frame};
 use crate::protocol::{DatabaseNote, shard_calls};
@@ -52,7 +52,7 @@ impl Database {
             return work(self.within(&transaction), transaction).await;
         }
         let client = Client { idempotency_key: naming.map(|(name, _)| name), ..self.client() };
-        let mut attempt = client.first_attempt()?;
+        let mut attempt = Attempt::first(&client)?;
         loop {
             let result = work(self.within(&attempt.transaction()), attempt.transaction()).await;
             let note = naming.zip(result.as_ref().ok()).map(|((_, note), result)| note(result));

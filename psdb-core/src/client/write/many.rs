@@ -113,7 +113,7 @@ impl<T: FromDocument> Database<T> {
         let filter = filter.into();
         match Patch::of(patch)? {
             Patch::Fields(fields) => {
-                self.update_many_with(filter, ManyFields::Encoded(fields), Vec::new()).await
+                update_many_with(self, filter, ManyFields::Encoded(fields), Vec::new()).await
             }
             Patch::Lambda(text) => self.update_many_computed(filter, text.into()).await,
         }
@@ -131,7 +131,7 @@ impl<T: FromDocument> Database<T> {
         filter: impl Into<Lambda>,
         patch: &str,
     ) -> Result<UpdatedMany> {
-        self.update_many_with(filter.into(), ManyFields::Json(patch), Vec::new()).await
+        update_many_with(self, filter.into(), ManyFields::Json(patch), Vec::new()).await
     }
 
     /// As [`Database::update_many`], with a lambda whose parameters stay values.
@@ -140,7 +140,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// As [`Database::update_many`].
     pub async fn update_many_computed(&self, filter: Lambda, patch: Lambda) -> Result<UpdatedMany> {
-        self.update_many_with(filter, ManyFields::Computed(patch), Vec::new()).await
+        update_many_with(self, filter, ManyFields::Computed(patch), Vec::new()).await
     }
 
     /// Deletes every document a lambda matches.
@@ -159,37 +159,32 @@ impl<T: FromDocument> Database<T> {
     }
 }
 
-#[doc(hidden)]
-impl<T: FromDocument> Database<T> {
-    /// As [`Database::update_many`]. It also removes the fields at the paths in `unset`.
-    ///
-    /// # Errors
-    ///
-    /// As [`Database::update_many`].
-    pub async fn update_many_with(
-        &self,
-        filter: Lambda,
-        fields: ManyFields<'_>,
-        unset: Vec<String>,
-    ) -> Result<UpdatedMany> {
-        let mut arguments = Arguments::default();
-        let given = |patch: EncodedDocument| match patch.split_id()? {
-            (None, patch) => Ok(Fields::Given(patch.into_bytes())),
-            _ => {
-                Err(Error::InvalidDocument { reason: "_id cannot be changed; leave it out".into() })
-            }
-        };
-        let fields = match fields {
-            ManyFields::Json(text) => {
-                given(EncodedDocument::from_json(text.as_bytes(), &Limits::DEFAULT)?)?
-            }
-            ManyFields::Encoded(patch) => given(patch)?,
-            ManyFields::Computed(patch) => Fields::Computed(arguments.take(Purpose::Result, patch)),
-        };
-        let Progress { changed, skipped, .. } =
-            change_many(&self.typed(), filter, Edit::Update { fields, unset }, arguments).await?;
-        Ok(UpdatedMany { matched: changed, modified: changed, skipped })
-    }
+/// As [`Database::update_many`]. It also removes the fields at the paths in `unset`.
+///
+/// # Errors
+///
+/// As [`Database::update_many`].
+pub async fn update_many_with<T: FromDocument>(
+    database: &Database<T>,
+    filter: Lambda,
+    fields: ManyFields<'_>,
+    unset: Vec<String>,
+) -> Result<UpdatedMany> {
+    let mut arguments = Arguments::default();
+    let given = |patch: EncodedDocument| match patch.split_id()? {
+        (None, patch) => Ok(Fields::Given(patch.into_bytes())),
+        _ => Err(Error::InvalidDocument { reason: "_id cannot be changed; leave it out".into() }),
+    };
+    let fields = match fields {
+        ManyFields::Json(text) => {
+            given(EncodedDocument::from_json(text.as_bytes(), &Limits::DEFAULT)?)?
+        }
+        ManyFields::Encoded(patch) => given(patch)?,
+        ManyFields::Computed(patch) => Fields::Computed(arguments.take(Purpose::Result, patch)),
+    };
+    let Progress { changed, skipped, .. } =
+        change_many(&database.typed(), filter, Edit::Update { fields, unset }, arguments).await?;
+    Ok(UpdatedMany { matched: changed, modified: changed, skipped })
 }
 
 /// Changes the documents of all shards. Returns the sum of their counts. `arguments` has the

@@ -16,6 +16,7 @@ use super::insert::{CLAIMED_BYTES, CLAIMED_DOCUMENTS, NewDocument, OVERLAPPING_B
 use crate::client::database::Database;
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::Inserted;
+use crate::client::transaction::Attempt;
 use crate::env::Task;
 use crate::types::{Error, Outcome, Result};
 
@@ -104,7 +105,7 @@ impl Database {
         }
 
         let placed = Some(&placed[..group.len()]).filter(|placed| !placed.is_empty())?;
-        let attempt = self.client().first_attempt().ok()?;
+        let attempt = Attempt::first(&self.client()).ok()?;
         let inserted = attempt.transaction().insert_unread(route, &group, used)?;
         let commit = self.router().env().spawn(async move {
             attempt.transaction().commit_noting(Bytes::new()).await.map(|()| inserted)

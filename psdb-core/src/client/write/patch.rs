@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::codec::EncodedDocument;
+use crate::codec::{EncodedDocument, to_marked_value};
 use crate::query::LAMBDA_MARK;
 use crate::types::{Error, Result, Value};
 
@@ -32,7 +32,7 @@ pub(crate) enum Patch {
 impl Patch {
     /// Reads what a caller has passed as a patch.
     pub(crate) fn of<S: Serialize + ?Sized>(patch: &S) -> Result<Patch> {
-        match Value::from_marked(patch)? {
+        match to_marked_value(patch)? {
             (Value::String(text), mark) if mark == Some(LAMBDA_MARK) || is_plain_text::<S>() => {
                 Ok(Patch::Lambda(text))
             }

@@ -490,19 +490,16 @@ impl LogHome {
     }
 }
 
-#[doc(hidden)]
-impl LogHome {
-    /// Tests that the log can be written and synced within `timeout`, and returns the problem if
-    /// not. After a failed write the replicas that have peers stop.
-    pub async fn check_storage(&self, timeout: Duration) -> Option<Finding> {
-        let cause = match self.env.timeout(timeout, self.wal.probe()).await {
-            Ok(Ok(())) => return None,
-            // The first error has the cause.
-            Ok(Err(error)) => self.wal.failed().now_or_never().unwrap_or(error).to_string(),
-            Err(_elapsed) => format!("a sync takes more than {} ms", timeout.as_millis()),
-        };
-        Some(Symptom::Storage.finding(format!("({cause})")))
-    }
+/// Tests that the log can be written and synced within `timeout`, and returns the problem if
+/// not. After a failed write the replicas that have peers stop.
+pub async fn check_storage(home: &LogHome, timeout: Duration) -> Option<Finding> {
+    let cause = match home.env.timeout(timeout, home.wal.probe()).await {
+        Ok(Ok(())) => return None,
+        // The first error has the cause.
+        Ok(Err(error)) => home.wal.failed().now_or_never().unwrap_or(error).to_string(),
+        Err(_elapsed) => format!("a sync takes more than {} ms", timeout.as_millis()),
+    };
+    Some(Symptom::Storage.finding(format!("({cause})")))
 }
 
 /// The log of a replica that is about to start. If this is dropped before the engine runs, the

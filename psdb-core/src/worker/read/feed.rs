@@ -45,13 +45,12 @@ pub struct FeedFigures {
     pub age: Duration,
 }
 
-#[doc(hidden)]
-impl Worker {
-    /// The feeds on the shards that this worker leads.
-    pub fn feeds(&self) -> Vec<FeedFigures> {
-        let now = self.core.env.now();
+impl FeedFigures {
+    /// The feeds on the shards that `worker` leads.
+    pub fn of(worker: &Worker) -> Vec<FeedFigures> {
+        let now = worker.core.env.now();
         let mut all = Vec::new();
-        for (shard, replica) in self.core.replicas.all().into_iter().filter(|it| it.1.leads()) {
+        for (shard, replica) in worker.core.replicas.all().into_iter().filter(|it| it.1.leads()) {
             replica.look(|state| {
                 all.extend(state.feeds().map(|(database, feed)| FeedFigures {
                     shard,

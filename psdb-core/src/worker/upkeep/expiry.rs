@@ -96,11 +96,10 @@ pub struct ExpiryFigures {
     pub backlog: u64,
 }
 
-#[doc(hidden)]
-impl Worker {
-    /// Expiry on the shards that this worker leads.
-    pub fn expiry(&self) -> ExpiryFigures {
-        let expiry = &self.core.expiry;
+impl ExpiryFigures {
+    /// Expiry on the shards that `worker` leads.
+    pub fn of(worker: &Worker) -> ExpiryFigures {
+        let expiry = &worker.core.expiry;
         ExpiryFigures {
             expired: expiry.expired.load(Ordering::Relaxed),
             backlog: expiry.backlog().0,

@@ -47,7 +47,7 @@ use super::fence::Fence;
 use crate::env::lock::{RwLock, rank};
 use crate::env::{Env, Instant, Task};
 use crate::protocol::{Finding, ReplicaCheck, Symptom};
-use crate::raft::{Group, GroupOptions, LogHome, RaftConfig, Repairs, Replacement};
+use crate::raft::{Group, GroupOptions, LogHome, RaftConfig, Repairs, Replacement, check_storage};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
 use crate::sorted::{SortedMap, SortedSet};
@@ -185,7 +185,7 @@ impl Replicas {
     ) -> (Option<Finding>, Vec<ReplicaCheck>) {
         let running = self.all();
         let replicas = join_all(running.values().map(|replica| replica.check(time)));
-        join(self.home.check_storage(time), replicas).await
+        join(check_storage(&self.home, time), replicas).await
     }
 
     /// Problems of this worker that no other node can detect, each in one sentence.

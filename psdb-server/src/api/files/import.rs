@@ -15,6 +15,7 @@ use psdb::files::{
     ImportSummary,
 };
 use psdb::internal::env::Instant;
+use psdb::internal::files::set_import_option;
 use psdb::internal::wire::failed_documents::FailedDocuments;
 use psdb::internal::wire::methods::Targeted as _;
 use psdb::internal::wire::{document, status};
@@ -77,9 +78,9 @@ pub(super) async fn begin(
         let import = Import::from_reader(Inlet { received, part: Some(Bytes::new()) })
             .options(options)
             .only_documents()
-            .within(room)
             .on_event(|event| report.note(event))
             .stop_when(stop);
+        let import = room.admit(import);
         let pump = tokio::spawn(pump(first, requests, limit, parts));
         let ended = if is_dry {
             import.dry_run().await
@@ -122,7 +123,7 @@ fn options_of(request: &v1::ImportFileRequest) -> Result<ImportOptions, String> 
     let mut options = ImportOptions::default();
     for (name, value) in given {
         if let Some(value) = value {
-            options.set(name, &mut || Ok(value.clone()))?;
+            set_import_option(&mut options, name, &mut || Ok(value.clone()))?;
         }
     }
     Ok(options)

@@ -6,72 +6,70 @@ use crate::files::{ColumnType, FileFormat, Header, Mark};
 /// A value, or a text that says what is wrong with it.
 type Parsed<T> = Result<T, String>;
 
-#[doc(hidden)]
-impl ImportOptions {
-    /// Sets the option that the shell calls `name`. It calls `value` if the option has one.
-    pub fn set(&mut self, name: &str, value: &mut dyn FnMut() -> Parsed<String>) -> Parsed<()> {
-        const HEADER: &str = "--header-line' or '--no-header";
-        let csv = &mut self.csv;
-        match name {
-            "--format" => once(&mut self.format, Some(FileFormat::of_option(&value()?)?), name)?,
-            "--encoding" => once(&mut self.encoding, Some(value()?), name)?,
+/// Sets the option that the shell calls `name`. It calls `value` if the option has one.
+pub fn set_import_option(
+    options: &mut ImportOptions,
+    name: &str,
+    value: &mut dyn FnMut() -> Parsed<String>,
+) -> Parsed<()> {
+    const HEADER: &str = "--header-line' or '--no-header";
+    let csv = &mut options.csv;
+    match name {
+        "--format" => once(&mut options.format, Some(format_of_option(&value()?)?), name)?,
+        "--encoding" => once(&mut options.encoding, Some(value()?), name)?,
 
-            // Columns and their values.
-            "--text" => {
-                let as_text = |column: &str| (column.trim().into(), ColumnType::Text);
-                csv.types.extend(value()?.split(',').map(as_text));
-            }
-            "--types" => csv.types.extend(types(&value()?)?),
-            "--delimiter" => once(&mut csv.delimiter, Some(character(name, &value()?)?), name)?,
-            "--quote" => once(&mut csv.quote, mark(name, &value()?)?, name)?,
-            "--header-line" => {
-                once(&mut csv.header, Header::Line(number(name, &value()?)?), HEADER)?;
-            }
-            "--no-header" => once(&mut csv.header, Header::None, HEADER)?,
-            "--header-rows" => once(&mut csv.header_rows, Some(number(name, &value()?)?), name)?,
-            "--skip-footer" => once(&mut csv.skip_footer, number(name, &value()?)?, name)?,
-            "--range" => once(&mut csv.range, Some(value()?), name)?,
-            "--amounts" => csv.amounts = true,
-            "--decimal" => once(&mut csv.decimal, Some(character(name, &value()?)?), name)?,
-            "--thousands" => once(&mut csv.thousands, mark(name, &value()?)?, name)?,
-            "--null" => {
-                let words = value()?;
-                let words = words.split(',').map(str::trim).filter(|word| !word.is_empty());
-                csv.null_words.get_or_insert_default().extend(words.map(str::to_owned));
-            }
-
-            // JSON and workbooks.
-            "--features" => self.features = true,
-            "--path" => once(&mut self.path, Some(value()?), name)?,
-            "--sheet" => once(&mut self.sheet, Some(value()?), name)?,
-            "--keep-extended-json" => self.keep_extended_json = true,
-            "--nan-as-text" => self.nan_as_text = true,
-
-            // How the documents are stored.
-            "--sort" => self.sort = true,
-            "--skip" => self.skip = number(name, &value()?)?,
-            "--on-conflict" => {
-                let value = value()?;
-                self.on_conflict = OnConflict::named(&value).ok_or_else(|| {
-                    format!("'--on-conflict' is error, skip, replace or merge, not '{value}'")
-                })?;
-            }
-            "--stop-on-error" => self.stop_on_error = true,
-            "--keep-metadata" => self.keep_metadata = true,
-            _ => return Err(format!("there is no option '{name}'")),
+        // Columns and their values.
+        "--text" => {
+            let as_text = |column: &str| (column.trim().into(), ColumnType::Text);
+            csv.types.extend(value()?.split(',').map(as_text));
         }
-        Ok(())
+        "--types" => csv.types.extend(types(&value()?)?),
+        "--delimiter" => once(&mut csv.delimiter, Some(character(name, &value()?)?), name)?,
+        "--quote" => once(&mut csv.quote, mark(name, &value()?)?, name)?,
+        "--header-line" => {
+            once(&mut csv.header, Header::Line(number(name, &value()?)?), HEADER)?;
+        }
+        "--no-header" => once(&mut csv.header, Header::None, HEADER)?,
+        "--header-rows" => once(&mut csv.header_rows, Some(number(name, &value()?)?), name)?,
+        "--skip-footer" => once(&mut csv.skip_footer, number(name, &value()?)?, name)?,
+        "--range" => once(&mut csv.range, Some(value()?), name)?,
+        "--amounts" => csv.amounts = true,
+        "--decimal" => once(&mut csv.decimal, Some(character(name, &value()?)?), name)?,
+        "--thousands" => once(&mut csv.thousands, mark(name, &value()?)?, name)?,
+        "--null" => {
+            let words = value()?;
+            let words = words.split(',').map(str::trim).filter(|word| !word.is_empty());
+            csv.null_words.get_or_insert_default().extend(words.map(str::to_owned));
+        }
+
+        // JSON and workbooks.
+        "--features" => options.features = true,
+        "--path" => once(&mut options.path, Some(value()?), name)?,
+        "--sheet" => once(&mut options.sheet, Some(value()?), name)?,
+        "--keep-extended-json" => options.keep_extended_json = true,
+        "--nan-as-text" => options.nan_as_text = true,
+
+        // How the documents are stored.
+        "--sort" => options.sort = true,
+        "--skip" => options.skip = number(name, &value()?)?,
+        "--on-conflict" => {
+            let value = value()?;
+            options.on_conflict = OnConflict::named(&value).ok_or_else(|| {
+                format!("'--on-conflict' is error, skip, replace or merge, not '{value}'")
+            })?;
+        }
+        "--stop-on-error" => options.stop_on_error = true,
+        "--keep-metadata" => options.keep_metadata = true,
+        _ => return Err(format!("there is no option '{name}'")),
     }
+    Ok(())
 }
 
-#[doc(hidden)]
-impl FileFormat {
-    /// Reads the value of `--format`.
-    pub fn of_option(value: &str) -> Parsed<FileFormat> {
-        FileFormat::named(value).ok_or_else(|| {
-            format!("'--format' is ndjson, json, csv, tsv, parquet, xlsx or bson, not '{value}'")
-        })
-    }
+/// Reads the value of `--format`.
+pub fn format_of_option(value: &str) -> Parsed<FileFormat> {
+    FileFormat::named(value).ok_or_else(|| {
+        format!("'--format' is ndjson, json, csv, tsv, parquet, xlsx or bson, not '{value}'")
+    })
 }
 
 /// Sets an option that still has its default.

@@ -86,7 +86,8 @@ impl<'a> ImportDatabases<'a> {
             return answer.clone();
         }
         let is_one = self.client.get_database(name).await.is_ok_and(|it| it.shards.len() == 1);
-        let values = if is_one { database.unique_values().await.ok().flatten() } else { None };
+        let values =
+            if is_one { UniqueValues::of_database(database).await.ok().flatten() } else { None };
         let answer = values.filter(|values| values.are_none() || !changes_existing);
         self.overlaps = Some((name.to_owned(), answer.clone()));
         answer

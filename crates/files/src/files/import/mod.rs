@@ -11,7 +11,7 @@
 //! A single shard would be idle between two batches. So there a large batch is sent while the one
 //! before is stored, if their order cannot change the result.
 
-mod arguments;
+pub(crate) mod arguments;
 mod databases;
 mod fields;
 mod known_types;
@@ -255,17 +255,18 @@ impl<'a> Import<'a> {
     }
 }
 
-#[doc(hidden)]
 impl<'a> Import<'a> {
     /// Refuses a source that names databases or has indexes. A node needs this, because it imports
     /// with its own permissions.
     pub fn only_documents(self) -> Import<'a> {
         Import { only_documents: true, ..self }
     }
+}
 
-    /// Shares memory and disk with the other imports of a node.
-    pub fn within(self, room: ImportRoom) -> Import<'a> {
-        Import { room, ..self }
+impl ImportRoom {
+    /// Lets `import` share memory and disk with the other imports of a node.
+    pub fn admit(self, import: Import<'_>) -> Import<'_> {
+        Import { room: self, ..import }
     }
 }
 

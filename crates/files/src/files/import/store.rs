@@ -11,7 +11,7 @@ use super::report::{ImportTally, concerns_one_document};
 use super::{ImportOptions, OnConflict};
 use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
 use crate::files::document::ImportedDocument;
-use crate::internal::client::UniqueValues;
+use crate::internal::client::{UniqueValues, independent_runs};
 use crate::internal::codec::EncodedDocument;
 use crate::internal::query::{is_operator_or_path, is_update_operator};
 use crate::{Database, DocumentId, Error, Result};
@@ -131,7 +131,7 @@ async fn store(
     }
 
     // Changes come after insertions, so documents that share a unique value need separate runs.
-    let runs = match database.independent_runs(&documents).await {
+    let runs = match independent_runs(database, &documents).await {
         Ok(runs) => runs,
         Err(error) => return vec![Err(error); count],
     };

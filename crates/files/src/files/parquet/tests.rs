@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 
 use super::{ParquetDocuments, ParquetSurvey};
 use crate::files::document::Converter;
+use crate::files::room::ImportRoom;
 use crate::files::source::Remarks;
-use crate::files::{CsvOptions, Import, ImportRoom};
+use crate::files::{CsvOptions, Import};
 
 /// The entries of a column: the level of repetition, that of definition, and a value.
 type Entries<'a> = &'a [(i16, i16, Option<i32>)];
@@ -180,6 +181,6 @@ async fn a_pipe_is_read_but_not_by_a_node() {
     let import = || Import::from_reader(Cursor::new(exported(&[json!({"n": 1})])));
     assert_eq!(import().dry_run().await.expect("readable").read, 1);
 
-    let on_node = import().within(ImportRoom::of(crate::env::Env::memory())).dry_run().await;
+    let on_node = ImportRoom::of(crate::env::Env::memory()).admit(import()).dry_run().await;
     assert!(on_node.is_err_and(|error| error.to_string().contains("'psdb import'")));
 }

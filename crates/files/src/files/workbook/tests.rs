@@ -8,9 +8,9 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
 use super::{SheetReader, check};
-use crate::files::ImportRoom;
 use crate::files::csv::{ColumnType, CsvOptions, Header};
 use crate::files::document::Converter;
+use crate::files::room::ImportRoom;
 use crate::files::source::Remarks;
 use crate::files::{FileError, Import};
 

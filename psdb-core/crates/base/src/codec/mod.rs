@@ -24,5 +24,5 @@ mod sealed;
 pub mod wire;
 
 pub use document::{ArrayRef, EncodedDocument, Metadata, ObjectRef, RESERVED_FIELDS, ValueRef};
-pub use document::{Place, ValueOrBytes, are_equal, touch_fields};
+pub use document::{Place, ValueOrBytes, are_equal, to_marked_value, touch_fields};
 pub use sealed::PageKey;

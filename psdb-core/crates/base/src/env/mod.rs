@@ -92,6 +92,7 @@ pub use stop::Stop;
 
 use crate::types::{DocumentId, Timestamp};
 use clock::Clock;
+use encryption::{Algorithms, Keyring};
 use random::SharedRandom;
 use scratch::{Scratch, SharedLimits};
 use task::{Packed, PackedWork};
@@ -139,7 +140,7 @@ pub struct Env {
     scratch: Arc<Scratch>,
     /// The key of its directories, and what encrypts its temporary files.
     key: Option<EncryptionKey>,
-    algorithms: Option<&'static dyn encryption::Algorithms>,
+    algorithms: Option<&'static dyn Algorithms>,
 }
 
 /// Shared by all clones of an `Env`.
@@ -403,6 +404,55 @@ impl Env {
     /// The checksum of all lines since the beginning. Equal runs have equal ones.
     pub fn trace_checksum(&self) -> u32 {
         self.shared.trace.checksum()
+    }
+
+    /// The same environment, with encrypted temporary files.
+    pub fn with_algorithms(self, algorithms: &'static dyn Algorithms) -> Env {
+        Env { algorithms: Some(algorithms), ..self }
+    }
+
+    /// The same environment for the files of one directory.
+    pub fn with_keyring(&self, keyring: Option<Arc<Keyring>>) -> Env {
+        Env { disk: encryption::with_keyring(&self.disk, keyring), ..self.clone() }
+    }
+
+    /// The key of its directories.
+    pub fn key(&self) -> Option<&EncryptionKey> {
+        self.key.as_ref()
+    }
+
+    /// Creates a file that is written only at its end, and read only through the result. It is
+    /// encrypted if this environment has algorithms. This blocks.
+    pub fn create_private_file(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        encryption::create_private_file(self, path)
+    }
+
+    /// Sets the limits for the nodes and clients that have this environment.
+    pub fn set_spill_limits(&self, limits: SpillLimits) {
+        let shared = &self.shared.spill_limits;
+        shared.memory_bytes.store(limits.memory_bytes.min(1 << 30), Ordering::Relaxed);
+        shared.disk_bytes.store(limits.disk_bytes, Ordering::Relaxed);
+    }
+
+    /// The bytes that a sort or a group keeps in memory.
+    pub fn sort_memory_bytes(&self) -> usize {
+        self.shared.spill_limits.memory_bytes.load(Ordering::Relaxed) as usize
+    }
+
+    /// Puts temporary files into `directory`, instead of the temporary directory of the system. The
+    /// first call counts.
+    pub fn spill_into(&self, directory: &Path) {
+        self.scratch.directory.get_or_init(|| directory.to_owned());
+    }
+
+    /// How many bytes its temporary files have now.
+    pub fn spilled_bytes(&self) -> u64 {
+        self.scratch.used_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Creates a temporary file. This blocks.
+    pub fn temporary_file(&self) -> crate::types::Result<TemporaryFile> {
+        TemporaryFile::create(self)
     }
 }
 

@@ -36,15 +36,15 @@ impl Default for SpillLimits {
 
 /// The limits that all nodes of an environment have.
 pub(super) struct SharedLimits {
-    memory_bytes: AtomicU64,
-    disk_bytes: AtomicU64,
+    pub(super) memory_bytes: AtomicU64,
+    pub(super) disk_bytes: AtomicU64,
 }
 
 /// Where the temporary files of one node or client are, and how many bytes they have.
 #[derive(Default)]
 pub(super) struct Scratch {
-    directory: OnceLock<PathBuf>,
-    used_bytes: AtomicU64,
+    pub(super) directory: OnceLock<PathBuf>,
+    pub(super) used_bytes: AtomicU64,
 }
 
 /// A file without a name, which only grows.
@@ -93,46 +93,22 @@ impl SharedLimits {
     }
 }
 
-#[doc(hidden)]
-impl Env {
-    /// Sets the limits for the nodes and clients that have this environment.
-    pub fn set_spill_limits(&self, limits: SpillLimits) {
-        let shared = &self.shared.spill_limits;
-        shared.memory_bytes.store(limits.memory_bytes.min(1 << 30), Ordering::Relaxed);
-        shared.disk_bytes.store(limits.disk_bytes, Ordering::Relaxed);
-    }
-
-    /// The bytes that a sort or a group keeps in memory.
-    pub fn sort_memory_bytes(&self) -> usize {
-        self.shared.spill_limits.memory_bytes.load(Ordering::Relaxed) as usize
-    }
-
-    /// Puts temporary files into `directory`, instead of the temporary directory of the system. The
-    /// first call counts.
-    pub fn spill_into(&self, directory: &Path) {
-        self.scratch.directory.get_or_init(|| directory.to_owned());
-    }
-
+impl TemporaryFile {
     /// Creates a temporary file. This blocks.
-    pub fn temporary_file(&self) -> Result<TemporaryFile> {
-        let own = self.scratch.directory.get();
+    pub(super) fn create(env: &Env) -> Result<TemporaryFile> {
+        let own = env.scratch.directory.get();
         let directory = own.cloned().unwrap_or_else(std::env::temp_dir);
-        let path = directory.join(format!("psdb-spill-{:016x}", self.random_u64()));
+        let path = directory.join(format!("psdb-spill-{:016x}", env.random_u64()));
         let create = || {
             // A disk in memory begins without directories.
-            if own.is_none() && self.blocks_inline() {
-                self.disk.create_dir_all(&directory)?;
+            if own.is_none() && env.blocks_inline() {
+                env.disk.create_dir_all(&directory)?;
             }
-            let file = self.create_private_file(&path)?;
-            self.disk.remove(&path).map(|()| file)
+            let file = env.create_private_file(&path)?;
+            env.disk.remove(&path).map(|()| file)
         };
         let file = create().map_err(|error| failed(&directory, &error))?;
-        Ok(TemporaryFile { env: self.clone(), directory, file, len: AtomicU64::new(0) })
-    }
-
-    /// How many bytes its temporary files have now.
-    pub fn spilled_bytes(&self) -> u64 {
-        self.scratch.used_bytes.load(Ordering::Relaxed)
+        Ok(TemporaryFile { env: env.clone(), directory, file, len: AtomicU64::new(0) })
     }
 }
 

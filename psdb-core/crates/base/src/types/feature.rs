@@ -8,8 +8,6 @@
 //!
 //! **See also:** `raft::state::level` for how a group gets a level.
 
-use super::Error;
-
 /// Something that nodes of earlier releases do not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
@@ -71,16 +69,5 @@ impl Feature {
             Feature::ShardRecovery => "recovering a shard",
             _ => "this request",
         }
-    }
-}
-
-#[doc(hidden)]
-impl Error {
-    /// The refusal of `what`, because `node` lacks [`Feature::Base`].
-    pub fn too_old(what: &str, node: &str) -> Error {
-        let reason = format!(
-            "{node} has an earlier release; stop all nodes, and start all with this release"
-        );
-        Error::NotReady { what: what.into(), reason }
     }
 }

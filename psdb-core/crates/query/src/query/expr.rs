@@ -33,7 +33,6 @@ const DOCUMENT: &str = "d";
 ///
 /// let devs = field("age").gt(30).and(get("role").is_in(["Dev", "Lead"]));
 /// assert_eq!(devs.to_string(), "lambda d: d['age'] > 30 and d.get('role') in ['Dev', 'Lead']");
-/// assert!(devs.compile().is_ok());
 /// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Expr {
@@ -227,15 +226,14 @@ impl Expr {
     }
 }
 
-#[doc(hidden)]
-impl Expr {
-    /// Compiles this expression.
+impl Program {
+    /// Compiles an expression.
     ///
     /// # Errors
     ///
     /// [`crate::Error::InvalidQuery`] if the expression uses an unknown name or nests too deeply.
-    pub fn compile(&self) -> Result<Program> {
-        Program::from_tree(&self.parameter, &self.node)
+    pub fn of_expr(expr: &Expr) -> Result<Program> {
+        Program::from_tree(&expr.parameter, &expr.node)
     }
 }
 

@@ -327,6 +327,16 @@ impl Parameters {
         let Some(used) = used else { return Ok(()) };
         self.check_used(|name| used.iter().any(|names| names.contains_key(name)))
     }
+
+    /// Sets the weights of all scores in the lambdas of a request. With null, the lambdas compile,
+    /// so that `ScoredWords::of` can say what they need.
+    pub fn set_statistics(&mut self, weights: Value) {
+        self.set_converted(STATISTICS, Ok(weights));
+    }
+
+    pub fn has_statistics(&self) -> bool {
+        self.has(STATISTICS)
+    }
 }
 
 /// Whether PSDB itself sets this parameter.

@@ -74,4 +74,4 @@ pub use source::{
     Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, QuerySource,
     SourceIndex,
 };
-pub use spec::QuerySpec;
+pub use spec::{QuerySpec, compile_query, query_may_score, query_parameter_bytes};

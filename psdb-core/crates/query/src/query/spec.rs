@@ -29,32 +29,29 @@ pub struct QuerySpec {
     pub parameters: Parameters,
 }
 
-#[doc(hidden)]
-impl QuerySpec {
-    /// Compiles the lambdas with the values of their parameters, and gives them the form in which
-    /// they are sent.
-    pub fn compile(
-        &mut self,
-        programs: &Programs,
-        now: Timestamp,
-    ) -> Result<ByPurpose<Option<Program>>> {
-        if self.descending {
-            self.sort.get_or_insert_with(Lambda::of_id);
-        }
-        let lambdas = [&mut self.filter, &mut self.sort, &mut self.select]
-            .map(|lambda| lambda.as_mut().map(|it| (&mut it.text, &it.parameters)));
-        compile(programs, lambdas, &self.parameters, now)
+/// Compiles the lambdas with the values of their parameters, and gives them the form in which
+/// they are sent.
+pub fn compile_query(
+    spec: &mut QuerySpec,
+    programs: &Programs,
+    now: Timestamp,
+) -> Result<ByPurpose<Option<Program>>> {
+    if spec.descending {
+        spec.sort.get_or_insert_with(Lambda::of_id);
     }
+    let lambdas = [&mut spec.filter, &mut spec.sort, &mut spec.select]
+        .map(|lambda| lambda.as_mut().map(|it| (&mut it.text, &it.parameters)));
+    compile(programs, lambdas, &spec.parameters, now)
+}
 
-    /// False if no lambda computes a text score.
-    pub fn may_score(&self) -> bool {
-        let lambdas = [&self.filter, &self.sort, &self.select].into_iter().flatten();
-        lambdas.map(Lambda::text).any(search::may_score)
-    }
+/// False if no lambda computes a text score.
+pub fn query_may_score(spec: &QuerySpec) -> bool {
+    let lambdas = [&spec.filter, &spec.sort, &spec.select].into_iter().flatten();
+    lambdas.map(Lambda::text).any(search::may_score)
+}
 
-    /// About how many bytes the values of the parameters have.
-    pub fn parameter_bytes(&self) -> usize {
-        let lambdas = [&self.filter, &self.sort, &self.select].into_iter().flatten();
-        lambdas.map(|it| &it.parameters).chain([&self.parameters]).map(Parameters::size_bytes).sum()
-    }
+/// About how many bytes the values of the parameters have.
+pub fn query_parameter_bytes(spec: &QuerySpec) -> usize {
+    let lambdas = [&spec.filter, &spec.sort, &spec.select].into_iter().flatten();
+    lambdas.map(|it| &it.parameters).chain([&spec.parameters]).map(Parameters::size_bytes).sum()
 }

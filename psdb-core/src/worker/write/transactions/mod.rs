@@ -68,14 +68,13 @@ pub struct TransactionFigures {
     pub prepared: u64,
 }
 
-#[doc(hidden)]
-impl Worker {
-    /// The transactions of the shards that this worker leads.
-    pub fn transactions(&self) -> TransactionFigures {
-        let Transactions { committed, conflicts, recovered, .. } = &self.core.transactions;
+impl TransactionFigures {
+    /// The transactions of the shards that `worker` leads.
+    pub fn of(worker: &Worker) -> TransactionFigures {
+        let Transactions { committed, conflicts, recovered, .. } = &worker.core.transactions;
         let [committed, conflicts, recovered] =
             [committed, conflicts, recovered].map(|count| count.load(Ordering::Relaxed));
-        let led = self.core.replicas.all().into_values().filter(Group::leads);
+        let led = worker.core.replicas.all().into_values().filter(Group::leads);
         let prepared = led.map(|replica| replica.state().intents().len() as u64).sum();
         TransactionFigures { committed, conflicts, recovered, prepared }
     }

@@ -6,13 +6,15 @@ use serde_json::json;
 use super::guesses::{check, check_with, column, read};
 use crate::files::ImportOptions;
 use crate::files::csv::CsvOptions;
+use crate::files::import::arguments::set_import_option;
 
 /// The options that these arguments of the shell stand for.
 fn options(arguments: &str) -> CsvOptions {
     let mut options = ImportOptions::default();
     let mut words = arguments.split_whitespace();
     while let Some(name) = words.next() {
-        options.set(name, &mut || Ok(words.next().expect("a value").into())).expect(arguments);
+        set_import_option(&mut options, name, &mut || Ok(words.next().expect("a value").into()))
+            .expect(arguments);
     }
     options.csv
 }

@@ -232,13 +232,10 @@ impl Value {
     }
 }
 
-#[doc(hidden)]
-impl Value {
-    /// As [`Value::from_serialize`]. Also returns the name of the innermost newtype around the
-    /// whole value, with which a type can mark itself.
-    pub fn from_marked<T: Serialize + ?Sized>(value: &T) -> Result<(Value, Option<&'static str>)> {
-        serde_ser::to_marked_value(value).map_err(invalid)
-    }
+/// As [`Value::from_serialize`]. Also returns the name of the innermost newtype around the
+/// whole value, with which a type can mark itself.
+pub fn to_marked_value<T: Serialize + ?Sized>(value: &T) -> Result<(Value, Option<&'static str>)> {
+    serde_ser::to_marked_value(value).map_err(invalid)
 }
 
 fn finish(mut builder: Builder) -> Result<EncodedDocument> {

@@ -19,11 +19,10 @@ mod keyed_disk;
 mod keyring;
 mod private_file;
 
-use std::sync::Arc;
-
 pub use key::EncryptionKey;
 pub use keyed_disk::with_keyring;
 pub use keyring::Keyring;
+pub(super) use private_file::create_private_file;
 
 use super::Env;
 
@@ -62,23 +61,5 @@ impl Env {
     /// existing one must have it. Temporary files are encrypted too.
     pub fn with_key(self, key: EncryptionKey) -> Env {
         Env { algorithms: Some(key.algorithms()), key: Some(key), ..self }
-    }
-}
-
-#[doc(hidden)]
-impl Env {
-    /// The same environment, with encrypted temporary files.
-    pub fn with_algorithms(self, algorithms: &'static dyn Algorithms) -> Env {
-        Env { algorithms: Some(algorithms), ..self }
-    }
-
-    /// The same environment for the files of one directory.
-    pub fn with_keyring(&self, keyring: Option<Arc<Keyring>>) -> Env {
-        Env { disk: with_keyring(&self.disk, keyring), ..self.clone() }
-    }
-
-    /// The key of its directories.
-    pub fn key(&self) -> Option<&EncryptionKey> {
-        self.key.as_ref()
     }
 }

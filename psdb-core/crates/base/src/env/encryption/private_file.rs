@@ -36,20 +36,17 @@ impl Blocks {
     }
 }
 
-#[doc(hidden)]
-impl Env {
-    /// Creates a file that is written only at its end, and read only through the result. It is
-    /// encrypted if this environment has algorithms. This blocks.
-    pub fn create_private_file(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let file = self.disk.open(path, OpenMode::Create)?;
-        let is_snapshot = path.extension().is_some();
-        let bug = if is_snapshot { PlantedBug::PlainSnapshot } else { PlantedBug::PlainSpill };
-        let Some(algorithms) = self.algorithms.filter(|_| !is_planted(bug)) else {
-            return Ok(file);
-        };
-        let keyring = Keyring::new(algorithms, &[Keyring::random_key(algorithms)]);
-        Ok(Arc::new(PrivateFile { file, keyring, state: Mutex::default() }))
-    }
+/// Creates a file that is written only at its end, and read only through the result. It is
+/// encrypted if `env` has algorithms. This blocks.
+pub(in crate::env) fn create_private_file(env: &Env, path: &Path) -> io::Result<Arc<dyn File>> {
+    let file = env.disk.open(path, OpenMode::Create)?;
+    let is_snapshot = path.extension().is_some();
+    let bug = if is_snapshot { PlantedBug::PlainSnapshot } else { PlantedBug::PlainSpill };
+    let Some(algorithms) = env.algorithms.filter(|_| !is_planted(bug)) else {
+        return Ok(file);
+    };
+    let keyring = Keyring::new(algorithms, &[Keyring::random_key(algorithms)]);
+    Ok(Arc::new(PrivateFile { file, keyring, state: Mutex::default() }))
 }
 
 impl PrivateFile {

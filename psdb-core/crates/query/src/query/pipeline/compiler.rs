@@ -100,24 +100,23 @@ struct Documents {
     set: Vec<String>,
 }
 
-#[doc(hidden)]
-impl PipelineSpec {
-    /// Compiles it.
+impl Compiled {
+    /// Compiles a pipeline.
     ///
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] and [`Error::InvalidQuery`], which name the step.
-    pub fn compile(&self, surroundings: &Surroundings<'_>) -> Result<Compiled> {
-        let steps = all_steps(&self.steps).count();
+    pub fn of(spec: &PipelineSpec, surroundings: &Surroundings<'_>) -> Result<Compiled> {
+        let steps = all_steps(&spec.steps).count();
         if steps > MAX_STEPS {
             return Err(refused(format!("{steps} steps, the limit is {MAX_STEPS}")));
         }
-        self.parameters.values()?;
-        let mut shared = self.parameters.clone();
+        spec.parameters.values()?;
+        let mut shared = spec.parameters.clone();
         shared.set_now(surroundings.now);
         shared.set_statistics(Value::Null);
         let mut compiler = Compiler {
-            spec: self,
+            spec,
             surroundings,
             used: Vec::new(),
             lambdas: 0,
@@ -132,16 +131,16 @@ impl PipelineSpec {
         };
         compiler.begin_with(surroundings.database);
 
-        let plan = compiler.plan(&self.steps, "").map_err(|error| {
+        let plan = compiler.plan(&spec.steps, "").map_err(|error| {
             // A misspelt parameter explains an unknown name, so it is reported first.
-            let lambdas = all_steps(&self.steps).flat_map(lambdas_of);
+            let lambdas = all_steps(&spec.steps).flat_map(lambdas_of);
             let texts: Vec<_> = lambdas.map(Lambda::text).collect();
-            self.parameters.check_used_by(&texts).err().unwrap_or(error)
+            spec.parameters.check_used_by(&texts).err().unwrap_or(error)
         })?;
         if let Some(missing) = compiler.missing {
             return Ok(missing);
         }
-        self.parameters.check_used(|name| compiler.used.iter().any(|used| used == name))?;
+        spec.parameters.check_used(|name| compiler.used.iter().any(|used| used == name))?;
         Ok(Compiled::Whole(plan))
     }
 }

@@ -21,7 +21,7 @@ use crate::query::eval::code::Code;
 use crate::query::eval::search::Function;
 use crate::query::execute::parallel::fold;
 use crate::query::plan::ChosenPlan;
-use crate::query::{EvalError, Meter, Parameters, Program, Programs, QuerySource, eval};
+use crate::query::{EvalError, Meter, Program, Programs, QuerySource, eval};
 use crate::types::{Error, Result, Value};
 
 /// The name of the parameter that has the weights. No lambda can have this name.
@@ -180,19 +180,6 @@ impl TextCounts {
         for (sum, pattern) in self.containing.iter_mut().zip(&query.scored) {
             *sum += u64::from(text.is_counted[*pattern]);
         }
-    }
-}
-
-#[doc(hidden)]
-impl Parameters {
-    /// Sets the weights of all scores in the lambdas of a request. With null, the lambdas compile,
-    /// so that [`ScoredWords::of`] can say what they need.
-    pub fn set_statistics(&mut self, weights: Value) {
-        self.set_converted(STATISTICS, Ok(weights));
-    }
-
-    pub fn has_statistics(&self) -> bool {
-        self.has(STATISTICS)
     }
 }
 

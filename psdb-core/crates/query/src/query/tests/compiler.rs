@@ -142,7 +142,7 @@ fn lambdas_compile_to_code() {
 #[test]
 fn text_and_builder_compile_to_the_same_code() {
     let text = Program::compile("lambda doc: doc['age'] > 30 and doc.get('role') == 'Dev'");
-    let built = expr::field("age").gt(30).and(expr::get("role").equals("Dev")).compile();
+    let built = Program::of_expr(&expr::field("age").gt(30).and(expr::get("role").equals("Dev")));
     let code = |program: Result<Program>| program.expect("it compiles").code().clone();
     assert_eq!(code(text), code(built));
 }

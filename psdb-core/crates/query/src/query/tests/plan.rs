@@ -298,7 +298,9 @@ fn groups(source: &Memory, key: &str, filter: Option<&str>) -> Result<Vec<Value>
         values: &[],
     };
     let spec = PipelineSpec { steps, ..PipelineSpec::default() };
-    let Compiled::Whole(mut plan) = spec.compile(&surroundings)? else { panic!("it has no let") };
+    let Compiled::Whole(mut plan) = Compiled::of(&spec, &surroundings)? else {
+        panic!("it has no let")
+    };
     let segment = plan.next_segment(true);
     let (label, End::Group(grouping)) = segment.end.clone() else { panic!("it has no groups") };
 

@@ -290,7 +290,7 @@ fn built_expressions_are_python() {
         let text = format!("lambda d: {text}");
         assert_eq!(built.to_string(), text);
         assert_eq!(Expr::parse(&text), Ok(built.clone()), "{text}");
-        built.compile().expect("it compiles");
+        Program::of_expr(&built).expect("it compiles");
     }
 }
 
@@ -300,5 +300,5 @@ fn what_is_built_too_deep_is_refused() {
     for _ in 0..1_000 {
         deep = deep + 1;
     }
-    assert!(deep.compile().is_err());
+    assert!(Program::of_expr(&deep).is_err());
 }
