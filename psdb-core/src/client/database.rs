@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::Client;
 use super::document::{Document, FromDocument};
+use super::new_document::NewDocument;
 use super::read::count::Count;
 use super::read::find::Find;
 use super::read::group::GroupBy;
@@ -23,7 +24,6 @@ use super::route::router::{Router, outdates};
 use super::route::shard_write::WriteCall;
 use super::scope::Scope;
 use super::transaction::Transaction;
-use super::write::insert::NewDocument;
 use super::write::insert_error::InsertManyError;
 use super::write::one::{Change, WriteOne};
 use super::write::patch::Patch;

@@ -25,11 +25,13 @@
 
 mod admin;
 mod backup;
+mod changed;
 mod cluster_snapshot;
 mod database;
 mod document;
 mod feed;
 mod migration;
+mod new_document;
 mod pipeline;
 mod read;
 mod route;

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use super::database::Database;
+use super::read::own_writes::OwnWrites;
 use super::read::scatter::ShardAnswer;
 use super::route::query_handle::{QueryHandle, Responder};
 use super::route::router::RouterCore;
 use super::snapshot::Snapshot;
-use super::transaction::{OwnWrites, Transaction};
+use super::transaction::Transaction;
 use crate::env::Instant;
 use crate::protocol::{ShardEnvelope, ShardResponse, TransactionResponse, shard_calls};
 use crate::types::{Address, Error, LogIndex, Result, ShardId};

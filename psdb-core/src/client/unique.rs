@@ -10,13 +10,12 @@ use serde::Serialize;
 
 use super::database::Database;
 use super::document::{Document, FromDocument};
+use super::new_document::NewDocument;
 use super::route::map_cache::Route;
 use super::route::receipt::{Inserted, Updated};
 use super::scope::Scope;
 use super::transaction::{Editing, Transaction};
-use super::write::insert::NewDocument;
-use crate::codec::EncodedDocument;
-use crate::codec::to_marked_value;
+use crate::codec::{EncodedDocument, to_marked_value};
 use crate::protocol::{Edit, Fields, IndexDefinition};
 use crate::query::{Bindings, check_names, id_of};
 use crate::shard::UniqueKey;

@@ -45,7 +45,8 @@ const PARTS: &[(&str, &str, &[&str])] = &[
 /// directly in it. A part names only layers below its own, and itself.
 ///
 /// `mod.rs` is above all parts, so a part imports from another part and not through a re-export.
-/// The part `*`, if there is one, stands for `mod.rs` and all unlisted parts together.
+/// The part `*`, if there is one, stands for `mod.rs` and all unlisted parts together. With
+/// the part `_` instead, the table says nothing about them, and orders only the listed parts.
 pub(crate) type InnerLayers<'a> = (&'a str, &'a [(&'a str, u8)]);
 
 const INNER_LAYERS: &[InnerLayers<'_>] = &[
@@ -69,6 +70,8 @@ const INNER_LAYERS: &[InnerLayers<'_>] = &[
         ],
     ),
     ("client", &[("route", 0), ("*", 1)]),
+    // `Database` and `Scope` lead to all three, and all three use them.
+    ("client", &[("read", 0), ("transaction", 1), ("write", 2), ("_", 0)]),
 ];
 
 /// Names that only `env` may use outside tests.
@@ -170,7 +173,11 @@ pub(crate) fn imports_inside(
 
     let listed = |name: &str| parts.iter().find(|(part, _)| *part == name);
     let part_of = |name: &str| listed(name).or_else(|| listed("*"));
+    let orders_all = listed("_").is_none();
     let Some((part, layer)) = part_of(name) else {
+        if !orders_all {
+            return Vec::new();
+        }
         let message = format!("{folder}/{name} has no layer; give it one in tests/tidy/layers.rs");
         return vec![Breach { rule: "layers", offset: 0, message }];
     };
@@ -183,6 +190,7 @@ pub(crate) fn imports_inside(
             Some((_, other_layer)) => format!(
                 "{folder}/{name} (layer {layer}) must not name {text} (layer {other_layer})"
             ),
+            None if !orders_all => return None,
             None => format!("{text} is not a part of {folder}; import it from where it is"),
         };
         Some(Breach { rule: "layers", offset: path.offset, message })

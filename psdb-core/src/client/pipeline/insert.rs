@@ -5,8 +5,8 @@
 
 use super::cursor::Results;
 use crate::client::database::Database;
+use crate::client::new_document::NewDocument;
 use crate::client::scope::Scope;
-use crate::client::write::insert::NewDocument;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS};
 use crate::query::pipeline::{Label, records_of};
 use crate::types::{Error, Limits, Outcome, Result, Value};

@@ -28,12 +28,12 @@ use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 
+use super::own_writes::OwnWrites;
 use super::returned::Returned;
 use super::scatter::ShardAnswer;
 use crate::client::document::FromDocument;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
-use crate::client::transaction::OwnWrites;
 use crate::codec::{EncodedDocument, frame};
 use crate::env::Task;
 use crate::protocol::shard_calls::{self, ShardCall as _};

@@ -5,6 +5,7 @@ pub(super) mod cursor;
 pub(super) mod explain;
 pub(super) mod find;
 pub(super) mod group;
+pub(super) mod own_writes;
 pub(super) mod page_token;
 pub(super) mod paging;
 pub(super) mod returned;

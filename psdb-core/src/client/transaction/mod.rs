@@ -45,7 +45,6 @@ pub use attempt::Attempt;
 pub(crate) use each::Overwrite;
 pub(crate) use name::Name;
 pub use name::TransactionOutcome;
-pub(crate) use read::OwnWrites;
 pub(crate) use write::Editing;
 
 /// The reason of a conflict with a change of definitions.

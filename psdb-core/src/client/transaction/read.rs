@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use super::Transaction;
 use super::state::add;
 use crate::client::database::{Database, shard_of};
+use crate::client::read::own_writes::OwnWrites;
 use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::QueryHandle;
@@ -29,14 +30,6 @@ use crate::types::{
 
 /// The ids that one shard is asked for.
 type ShardIds = (ShardId, Vec<DocumentId>);
-
-/// The documents of one database that a transaction has written.
-pub(crate) struct OwnWrites {
-    /// As the shards have them.
-    pub(crate) before: PendingDocuments,
-    /// As the transaction shows them.
-    pub(crate) after: PendingDocuments,
-}
 
 impl Transaction {
     /// Reads documents by their ids.

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use super::Transaction;
 use super::state::{AttemptState, Origin, Write};
+use crate::client::changed::Changed;
 use crate::client::database::{Database, shard_of};
+use crate::client::new_document::NewDocument;
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::{Inserted, Updated};
-use crate::client::write::change::Changed;
-use crate::client::write::insert::NewDocument;
 use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{
     DocumentChange, Edit, Expected, Fields, Progress, Returned, SkippedDocuments, Target,

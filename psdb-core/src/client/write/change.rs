@@ -9,50 +9,18 @@
 use std::pin::pin;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
+use crate::client::changed::Changed;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::FromDocument;
-use crate::client::route::receipt::Updated;
 use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::{Editing, Transaction};
 use crate::codec::EncodedDocument;
 use crate::codec::frame;
-use crate::protocol::{
-    CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, shard_calls,
-};
+use crate::protocol::{DocumentChange, Expected, Returned, Work};
 use crate::query::{Bindings, BoundPrograms};
 use crate::transport::{BoxFuture, SmallWork};
-use crate::types::{DocumentId, Error, Result, ShardId, validate_document_id};
-
-/// A changed document, and the position of the change.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Changed {
-    pub(crate) updated: Updated,
-    pub(crate) document: Option<Bytes>,
-}
-
-impl Changed {
-    /// Reads the answer to a change; `None` if no document matches.
-    pub(crate) fn of(shard: ShardId, committed: Committed) -> Result<Option<Changed>> {
-        let Committed { term, index, mut results, memo, document } = committed;
-        let (id, version) = match (memo.note, results.pop()) {
-            (Note::NoMatch, _) => return Ok(None),
-            (Note::Refused(error), _) | (_, Some(CommitResult::Refused(error))) => {
-                return Err(error);
-            }
-            (_, Some(CommitResult::Unclaimed(_))) => return Err(Error::Unclaimed),
-            (Note::Change { id, .. }, Some(CommitResult::Applied { version })) => (id, version),
-            _ => return Err(shard_calls::unexpected(shard)),
-        };
-        let document = match document {
-            Kept::Nothing => None,
-            Kept::Document(document) => Some(document),
-            Kept::TooLarge { .. } => return Err(Error::ContentLost { id, version }),
-        };
-        Ok(Some(Changed { updated: Updated { version, shard, term, index }, document }))
-    }
-}
+use crate::types::{DocumentId, Error, Result, validate_document_id};
 
 impl Database {
     /// Changes a document by its id.

@@ -19,8 +19,8 @@ use std::pin::{Pin, pin};
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::change::Changed;
 use super::patch::Patch;
+use crate::client::changed::Changed;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
 use crate::client::route::map_cache::Route;

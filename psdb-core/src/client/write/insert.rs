@@ -16,11 +16,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 
 use super::commits::{Batch, BatchResults};
 use crate::client::database::{Database, shard_of};
+use crate::client::new_document::NewDocument;
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::{Inserted, Updated};
 use crate::client::route::shard_write::WriteCall;
@@ -28,12 +28,10 @@ use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
 use crate::format::error::StoredError;
-use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt, shard_calls};
+use crate::protocol::{Commit, WriteOp, WriteReceipt, shard_calls};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
-use crate::types::{
-    DatabaseId, DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id,
-};
+use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
 
 /// The most documents that one transaction inserts for a call that has not asked for one.
 pub(super) const CLAIMED_DOCUMENTS: usize = 1_000;
@@ -44,47 +42,6 @@ pub(super) const CLAIMED_BYTES: usize = 4 << 20;
 const BATCHES_AT_ONCE: usize = 8;
 /// Larger batches are sent one after the other, so that each has all of a slow connection.
 pub(super) const OVERLAPPING_BYTES: usize = 1 << 20;
-
-/// A document that is about to be stored.
-pub(crate) struct NewDocument {
-    /// `None` if the client has to generate it.
-    pub(crate) id: Option<DocumentId>,
-    /// Its body, or its stored form if it `has_metadata`.
-    pub(crate) bytes: Bytes,
-    pub(crate) has_metadata: bool,
-}
-
-impl NewDocument {
-    /// A document to insert.
-    pub(crate) fn of_body(id: Option<DocumentId>, body: &EncodedDocument) -> NewDocument {
-        NewDocument { id, bytes: body.bytes().clone(), has_metadata: false }
-    }
-
-    /// A document to store with its metadata.
-    pub(crate) fn of_stored(stored: &EncodedDocument) -> Result<NewDocument> {
-        let id = Some(stored.metadata()?.id);
-        Ok(NewDocument { id, bytes: stored.bytes().clone(), has_metadata: true })
-    }
-
-    /// The commit that stores it. `is_repeat` if an earlier document of its call has this id.
-    pub(crate) fn commit(&self, id: &DocumentId, is_repeat: bool) -> Commit {
-        let mut commit = Commit::of(if self.has_metadata {
-            WriteOp::Restore { document: self.bytes.clone() }
-        } else {
-            WriteOp::Insert { id: id.clone(), body: self.bytes.clone() }
-        });
-        if is_repeat {
-            commit.conditions.push(Expected::CreatedAt { id: id.clone(), time: self.created_at() });
-        }
-        commit
-    }
-
-    /// When it was created, if it has metadata. A stored copy of it has the same time.
-    fn created_at(&self) -> Timestamp {
-        let stored = self.has_metadata.then(|| EncodedDocument::from_verified(self.bytes.clone()));
-        stored.and_then(|it| it.metadata().ok()).map_or(Timestamp(0), |it| it.created_at)
-    }
-}
 
 /// The position of a document in its call, and its id.
 pub(super) type Placed = (usize, DocumentId);

@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::insert::{CLAIMED_BYTES, CLAIMED_DOCUMENTS, NewDocument, OVERLAPPING_BYTES, Placed};
+use super::insert::{CLAIMED_BYTES, CLAIMED_DOCUMENTS, OVERLAPPING_BYTES, Placed};
 use crate::client::database::Database;
+use crate::client::new_document::NewDocument;
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::Inserted;
 use crate::client::transaction::Attempt;
