@@ -8,15 +8,30 @@
 //!        ── Backup, Restore        ─► every shard, and a directory of this machine
 //!        ── Lock ── acquire, renew, release        ─► the masters
 //! ```
-//! A client finds leaders, follows their hints, and retries within its timeout under one request
-//! id. It keeps copies of the shard map and of the databases it has used. It has no network code of
-//! its own: its messages go through a `Transport`.
+//! A call takes these steps:
+//!
+//! 1. It looks at its scope. In a transaction a write is only noted, and is sent with the commit.
+//!    In a snapshot a read uses the state of that snapshot.
+//! 2. The router finds the shards: one by the id of a document, or all of the database. It keeps
+//!    copies of the shard map and of the databases that it has used, so most calls need no master.
+//!    If an answer shows that a copy is outdated, the router fetches it again.
+//! 3. The request goes to the replica that was last known to lead. The client follows a hint at
+//!    another leader, or tries the replicas in turn, until its timeout has passed.
+//! 4. A write keeps its request id while any attempt may have been applied. The shard remembers its
+//!    answer to that id, so a write whose answer was lost is not applied twice.
+//! 5. For a query, each shard returns its results in order, page by page, and a cursor merges them.
+//!    If one shard fails, the query fails: a part of the results would look like all of them.
+//!
+//! The client has no network code of its own: its messages go through a `Transport`. So the same
+//! steps serve an embedded database, a simulation and a real cluster.
 //!
 //! | folder | has |
 //! |---|---|
 //! | `route` | how a request finds its node, and is repeated. It imports none of the others |
-//! | `read`, `write` | the requests for documents |
-//! | `transaction` | the same requests inside a transaction, and its commit |
+//! | `read` | queries, their cursors and their pages. It imports neither of the next two |
+//! | `transaction` | reads and writes inside a transaction, and its commit. It uses `read` |
+//! | `write` | writes of documents. Those that must be atomic across shards use `transaction` |
+//! | `pipeline` | pipelines, whose steps run on the shards and in the client |
 //! | `feed` | the change feed, and what is built on it |
 //! | `migration` | moving databases to another cluster |
 //! | `admin`, `backup` | everything else |

@@ -12,6 +12,30 @@
 //!               Transport             checkpoints      trees of a page file
 //! ```
 //!
+//! A write takes these steps:
+//!
+//! 1. The `proposer` of the leader puts the proposals that wait into one entry. So one sync and one
+//!    round of messages serve many requests.
+//! 2. The engine appends the entry to the `log`, and `network` sends it to the followers. All
+//!    groups of a process share one write-ahead log, so they share its syncs too.
+//! 3. The entry is *committed* when a majority has it on disk. Any two majorities have a member in
+//!    common, so every later leader has the entry.
+//! 4. Each replica applies committed entries in their order (`state`), and so all reach the same
+//!    state. The leader then answers. A group remembers its answers by request id, so a client that
+//!    has lost an answer can send its request again.
+//! 5. From time to time a replica writes a *checkpoint* of its state to its page file. Only entries
+//!    before a checkpoint may leave the log: a restart begins at the checkpoint, and applies the
+//!    rest. A follower that needs entries that have left the log gets a snapshot instead.
+//!
+//! A read writes no entry. But a leader may have been replaced without knowing it. So it notes its
+//! commit index, asks a majority whether it still leads, and waits until it has applied that index.
+//! This is the *read barrier*, and one round serves all reads that wait. The read then uses a view
+//! of the state, which costs O(1) and delays no write.
+//!
+//! If the leader is silent, a follower first asks the others whether they would vote for it
+//! (`election`). Only then does it begin a new term, so a replica that was cut off does not disturb
+//! a leader that works. Clocks decide when this happens, but safety never depends on them.
+//!
 //! Each part names only those above it in this table. The tidy test checks that.
 //!
 //! | part | job |
@@ -29,8 +53,6 @@
 //! | `repair` | finds damage, and rebuilds a replica |
 //! | `offline` | checks and recovers a directory that no node runs |
 //! | `group` | a running replica: its start, members, disk space and reads |
-//!
-//! Reads wait for the read barrier. Then they use a view of the state, which costs O(1).
 //!
 //! Invariants, besides those of each part:
 //! 1. A write is acknowledged only when it is durable on a quorum and applied here.

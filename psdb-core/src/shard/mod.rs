@@ -9,6 +9,20 @@
 //!   in trees    documents, one tree per database; entries, one tree per index
 //! ```
 //!
+//! Every replica applies the same commands in the same order, and must reach the same state. So
+//! this module has no clock, no randomness and no network: the time comes with the entry. A commit
+//! of documents takes these steps:
+//!
+//! 1. The shard checks that it still serves the database, and accepts writes to it. The command may
+//!    have been proposed before the database began to move.
+//! 2. If a prepared transaction locks what the commit touches, the command is *put off*, and
+//!    changes nothing. `apply` cannot wait, since the entry that frees the lock comes later in the
+//!    same log. The worker waits instead, and proposes again.
+//! 3. The conditions are tested, and the mutations run on a draft of the documents. A refusal is a
+//!    response, equal on all replicas. Only a failure of the replica itself is an `Err`.
+//! 4. When the last mutation is accepted, the documents are stored. Their index entries, the totals
+//!    and the feed change in the same entry, so no reader sees one without the others.
+//!
 //! Documents are in the trees of the group's page file, so they need not fit into memory
 //! (`storage::Store`). A reader, a query with many pages of results, and the sender of a snapshot
 //! each keep the state of one moment. Meanwhile `apply` copies only the pages that one of them
@@ -19,7 +33,8 @@
 //! - `write`: what a commit does to documents, and when it is refused. `conditions`: when its
 //!   conditions hold. `just_deleted`: the time of creation of a document that is inserted again.
 //! - `index`: one secondary index. `indexes`: all indexes of a database, and how they are built.
-//!   `entry_changes`: changes of index entries, applied in batches.
+//!   `entry_changes`: changes of index entries, applied in batches. `runs`: the sorted entries of
+//!   a large new index. `search_entries`, `search_changes`: reading and changing a search index.
 //! - `rules`: what every written document must satisfy. `expiry`: deletes documents by a time.
 //! - `feed`: the recent changes of a database, for readers outside.
 //! - `closed_databases`: the ids that are never opened again, in bounded memory.
@@ -31,6 +46,7 @@
 //!   cluster.
 //! - `unique`: the values that documents claim, and the hidden databases with the claims.
 //! - `editor`, `unset`: the mutation that an edit leads to. They run before an entry is proposed.
+//! - `lost_log`, `known_constraints`: continuing from a replica that may lack the end of the log.
 //! - `view`: reading. `document_scan`: reading every document.
 //! - `persistence`: the names and the content of the trees. `snapshot_check`: checks the trees that
 //!   another replica has sent.

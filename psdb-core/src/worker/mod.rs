@@ -5,13 +5,25 @@
 //!                            └─ Shard ─► service: propose, or barrier + read
 //! heartbeat ─► the leading master ─► the shard map ─► replicas are started
 //! ```
-//! At first a worker only knows its name and some masters. Its heartbeat registers it, and the
-//! answer has the shard map, which says what replicas it holds. From then on it serves them, also
-//! while no master is available. It starts the replicas in its log when the masters have accepted
-//! this start of the worker.
+//! A worker starts in this order:
 //!
-//! `service` decodes a request, and hands it to `read` or `write`. `upkeep` has the heartbeat, the
-//! replicas and the work in the background. The header of each tells what happens in order.
+//! 1. It knows only its name and some masters. Its first heartbeat registers it.
+//! 2. The masters accept this start, or refuse it. No replica runs before that: a directory from an
+//!    old copy has forgotten votes and entries that the other replicas rely on.
+//! 3. The answer has the shard map. The worker starts the replicas in its log, and creates or
+//!    removes replicas until they fit the map. Each later map repeats that.
+//!
+//! From then on it serves its shards, also while no master is available, because no read or write
+//! of documents passes through a master. `service` decodes a request, and hands it on:
+//!
+//! - `read` first confirms that the state of the replica is recent enough, since another replica
+//!   may lead by now. Then it reads a snapshot, so a long query delays no write.
+//! - `write` runs on the leader. It plans what depends on the documents, and proposes commits with
+//!   the condition that those documents are unchanged. So a patch that is a lambda runs on the
+//!   leader, and not on every replica.
+//!
+//! `upkeep` has the heartbeat, the replicas and the work in the background. The header of each of
+//! the three has its steps in detail.
 //!
 //! Invariants:
 //! 1. A worker creates the group of a shard only if the masters have accepted its directory, and
