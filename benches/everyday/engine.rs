@@ -86,7 +86,9 @@ impl Engine {
     pub async fn ask(&self, call: &Call) -> Answer {
         let folder = self.folder.path();
         match (&self.state, self.kind) {
-            (EngineConnection::Psdb(embedded), _) => embedded.ask(call).await.expect("PSDB answers"),
+            (EngineConnection::Psdb(embedded), _) => {
+                embedded.ask(call).await.expect("PSDB answers")
+            }
             (EngineConnection::Sqlite(sqlite), _) => sqlite.ask(call).expect("SQLite answers"),
             (EngineConnection::Closed, Kind::Psdb) => {
                 Box::pin(Embedded::open_and_ask(folder, call)).await.expect("PSDB answers")

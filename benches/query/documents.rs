@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use psdb_core::internal::codec::{EncodedDocument, ValueRef};
-use psdb_core::internal::query::{Direction, Documents, Ids, LookAtEntry, QuerySource, SourceIndex};
+use psdb_core::internal::query::{
+    Direction, Documents, Ids, LookAtEntry, QuerySource, SourceIndex,
+};
 use psdb_core::{DocumentId, IndexName, Limits, Result};
 
 const ROLES: [&str; 8] = ["Dev", "Ops", "Sales", "Legal", "Design", "Support", "Lead", "Intern"];
