@@ -8,15 +8,30 @@
 //!        ── Backup, Restore        ─► every shard, and a directory of this machine
 //!        ── Lock ── acquire, renew, release        ─► the masters
 //! ```
-//! A client finds leaders, follows their hints, and retries within its timeout under one request
-//! id. It keeps copies of the shard map and of the databases it has used. It has no network code of
-//! its own: its messages go through a `Transport`.
+//! A call takes these steps:
+//!
+//! 1. It looks at its scope. In a transaction a write is only noted, and is sent with the commit.
+//!    In a snapshot a read uses the state of that snapshot.
+//! 2. The router finds the shards: one by the id of a document, or all of the database. It keeps
+//!    copies of the shard map and of the databases that it has used, so most calls need no master.
+//!    If an answer shows that a copy is outdated, the router fetches it again.
+//! 3. The request goes to the replica that was last known to lead. The client follows a hint at
+//!    another leader, or tries the replicas in turn, until its timeout has passed.
+//! 4. A write keeps its request id while any attempt may have been applied. The shard remembers its
+//!    answer to that id, so a write whose answer was lost is not applied twice.
+//! 5. For a query, each shard returns its results in order, page by page, and a cursor merges them.
+//!    If one shard fails, the query fails: a part of the results would look like all of them.
+//!
+//! The client has no network code of its own: its messages go through a `Transport`. So the same
+//! steps serve an embedded database, a simulation and a real cluster.
 //!
 //! | folder | has |
 //! |---|---|
 //! | `route` | how a request finds its node, and is repeated. It imports none of the others |
-//! | `read`, `write` | the requests for documents |
-//! | `transaction` | the same requests inside a transaction, and its commit |
+//! | `read` | queries, their cursors and their pages. It imports neither of the next two |
+//! | `transaction` | reads and writes inside a transaction, and its commit. It uses `read` |
+//! | `write` | writes of documents. Those that must be atomic across shards use `transaction` |
+//! | `pipeline` | pipelines, whose steps run on the shards and in the client |
 //! | `feed` | the change feed, and what is built on it |
 //! | `migration` | moving databases to another cluster |
 //! | `admin`, `backup` | everything else |
@@ -25,11 +40,13 @@
 
 mod admin;
 mod backup;
+mod changed;
 mod cluster_snapshot;
 mod database;
 mod document;
 mod feed;
 mod migration;
+mod new_document;
 mod pipeline;
 mod read;
 mod route;
@@ -99,12 +116,12 @@ pub use crate::protocol::{
 pub(crate) use write::atomic::tests::check_keys_from_before_the_upgrade;
 
 pub(crate) mod internal {
-    pub use crate::client::pipeline::DocumentFile;
+    pub use crate::client::pipeline::{DocumentFile, pipeline_with_file, pipeline_with_local_env};
     pub use crate::client::read::find::Search;
     pub use crate::client::transaction::Attempt;
     pub use crate::client::typed::DocumentType;
-    pub use crate::client::write::many::ManyFields;
-    pub use crate::client::write::runs::UniqueValues;
+    pub use crate::client::write::many::{ManyFields, update_many_with};
+    pub use crate::client::write::runs::{UniqueValues, independent_runs};
 }
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches
@@ -175,40 +192,6 @@ impl Client {
     /// The database called `name`, which need not exist yet; nothing is sent.
     pub fn database(&self, name: &str) -> Database {
         Database::new(self, name)
-    }
-}
-
-#[doc(hidden)]
-impl Client {
-    /// Makes this the client of the node at `address`, which it then asks for the masters, too.
-    #[must_use]
-    pub fn of_node(self, address: Address) -> Client {
-        self.router.own_node.get_or_init(|| address);
-        self
-    }
-
-    /// The time of this client's clock, for which `now` stands in a lambda.
-    pub fn now(&self) -> crate::types::Timestamp {
-        self.router.env().now()
-    }
-
-    /// The same client for a server that writes on behalf of a user: the keys that are given to
-    /// [`Client::named`] from now on belong to this user.
-    ///
-    /// Applications do not need this. A node knows the user of each of their requests.
-    pub fn on_behalf_of(&self, user: UserKey) -> Client {
-        Client { user: Some(user), ..self.clone() }
-    }
-
-    /// Whether this client is outside of any transaction and snapshot.
-    pub fn stands_alone(&self) -> bool {
-        self.scope.stands_alone()
-    }
-
-    /// Waits until the nodes know of the queries, snapshots, transactions and lock claims that have
-    /// ended. Without this, a process that exits leaves what they hold there, until it expires.
-    pub async fn queries_stopped(&self) {
-        self.router.stopping.closed().await;
     }
 }
 

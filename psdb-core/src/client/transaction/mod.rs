@@ -39,13 +39,12 @@ use crate::env::{Instant, Wait as _};
 use crate::protocol::{TransactionRequest, shard_calls};
 use crate::types::{Error, Limits, Result, ShardId};
 use holds::Took;
-use state::{End, State};
+use state::{AttemptState, End};
 
 pub use attempt::Attempt;
 pub(crate) use each::Overwrite;
 pub(crate) use name::Name;
 pub use name::TransactionOutcome;
-pub(crate) use read::OwnWrites;
 pub(crate) use write::Editing;
 
 /// The reason of a conflict with a change of definitions.
@@ -55,7 +54,7 @@ const REDEFINED: &str = "the constraints of one of its databases have changed";
 ///
 /// [`Client::transaction`] runs a closure with one, and [`Client::begin`] returns one.
 #[derive(Clone)]
-pub struct Transaction(Arc<Shared>, Handle);
+pub struct Transaction(Arc<AttemptCore>, Handle);
 
 /// Who has a clone of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,7 +70,7 @@ enum Handle {
 /// The turn of a call; `None` inside a call that has it already.
 type Turn<'a> = Option<tokio::sync::MutexGuard<'a, ()>>;
 
-struct Shared {
+struct AttemptCore {
     /// Outside any scope, and without the idempotency key.
     client: Client,
     name: Option<Name>,
@@ -82,7 +81,7 @@ struct Shared {
     took: Took,
     holder: u64,
     turn: tokio::sync::Mutex<()>,
-    state: Mutex<State, rank::TransactionState>,
+    state: Mutex<AttemptState, rank::TransactionState>,
 }
 
 impl std::fmt::Debug for Transaction {
@@ -146,7 +145,7 @@ impl Client {
         &self,
         run: impl AsyncFnOnce(Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let mut attempt = self.first_attempt()?;
+        let mut attempt = Attempt::first(self)?;
         loop {
             let transaction = attempt.transaction();
             let time = transaction.time_left();
@@ -173,7 +172,7 @@ impl Client {
         &self,
         mut run: impl FnMut(Transaction) -> Result<T>,
     ) -> Result<T> {
-        let mut attempt = self.first_attempt()?;
+        let mut attempt = Attempt::first(self)?;
         loop {
             let result = run(attempt.transaction());
             if attempt.conclude(Some(result.is_ok())).wait()? {
@@ -203,17 +202,16 @@ impl Client {
             name,
             (0, Took::default()),
             (limit, self.router.deadline(limit)),
-            State::default(),
+            AttemptState::default(),
         )
     }
 }
 
-#[doc(hidden)]
-impl Client {
+impl Attempt {
     /// The first attempt of [`Client::transaction`], for a front end that runs the closure itself.
-    pub fn first_attempt(&self) -> Result<Attempt> {
-        match &self.scope {
-            Scope::Transaction(outer) if self.idempotency_key.is_none() => {
+    pub fn first(client: &Client) -> Result<Attempt> {
+        match &client.scope {
+            Scope::Transaction(outer) if client.idempotency_key.is_none() => {
                 Ok(Attempt::inside(outer))
             }
             Scope::Transaction(_) => Err(Error::InvalidRequest {
@@ -221,7 +219,7 @@ impl Client {
             }),
             scope => {
                 scope.check_alone("a transaction")?;
-                Ok(Attempt::of(self.begin_within(self.timeout.min(Limits::TRANSACTION_TIME))))
+                Ok(Attempt::of(client.begin_within(client.timeout.min(Limits::TRANSACTION_TIME))))
             }
         }
     }
@@ -237,12 +235,12 @@ impl Transaction {
         name: Option<Name>,
         (attempt, took): (u32, Took),
         limit: (Duration, Instant),
-        mut state: State,
+        mut state: AttemptState,
     ) -> Transaction {
         state.began = Some(client.router.env().instant());
         let (holder, state) = (client.router.env().random_u64(), Mutex::new(state));
         let turn = tokio::sync::Mutex::default();
-        let shared = Shared { client, name, attempt, limit, took, holder, turn, state };
+        let shared = AttemptCore { client, name, attempt, limit, took, holder, turn, state };
         Transaction(Arc::new(shared), Handle::Owner)
     }
 
@@ -304,8 +302,8 @@ impl Transaction {
     }
 
     fn next_attempt(&self, limit: (Duration, Instant)) -> Transaction {
-        let Shared { client, name, attempt, state, .. } = &*self.0;
-        let mut next = State::default();
+        let AttemptCore { client, name, attempt, state, .. } = &*self.0;
+        let mut next = AttemptState::default();
         let now = client.router.env().instant();
         let took = {
             let state = state.lock();
@@ -353,7 +351,7 @@ impl Transaction {
     }
 
     async fn prepare_attempt(&self) -> Result<()> {
-        let Shared { name, attempt, holder, took, .. } = *self.0;
+        let AttemptCore { name, attempt, holder, took, .. } = *self.0;
         let (router, deadline) = (self.router(), self.next_deadline());
         if name.is_some_and(|name| name.key.is_retry()) {
             self.check_name().await.map_err(|error| self.fail(error))?;
@@ -438,7 +436,7 @@ impl Transaction {
     }
 }
 
-impl Shared {
+impl AttemptCore {
     fn release(&self, held: Vec<ShardId>) {
         for shard in held {
             self.client.router.notify(
@@ -450,7 +448,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for AttemptCore {
     fn drop(&mut self) {
         let held = std::mem::take(&mut self.state.get_mut().held);
         self.release(held);

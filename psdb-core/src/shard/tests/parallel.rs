@@ -10,7 +10,7 @@ use crate::query::pipeline::{
     Compiled, End, PipelineSpec, Reducer, ShardPart, Step, Summary, Surroundings, value_of,
 };
 use crate::query::{
-    Aggregate, Execution, Meter, Program, Programs, Source, count_within, id_of, lambda,
+    Aggregate, Execution, Meter, Program, Programs, QuerySource, count_within, id_of, lambda,
 };
 use crate::raft::Position;
 use crate::shard::testing::TestShard;
@@ -68,7 +68,9 @@ fn groups(
         values: &[],
     };
     let spec = PipelineSpec { steps, ..PipelineSpec::default() };
-    let Compiled::Whole(mut plan) = spec.compile(&surroundings)? else { panic!("it has no let") };
+    let Compiled::Whole(mut plan) = Compiled::of(&spec, &surroundings)? else {
+        panic!("it has no let")
+    };
     let segment = plan.next_segment(true);
     let (label, End::Group(grouping)) = segment.end.clone() else { panic!("it has no groups") };
 
