@@ -1,5 +1,5 @@
 //! Proves that the idempotency key of a write belongs to the user that the node has found, over
-//! gRPC and from Rust, and that a retry which crosses an upgrade is applied once.
+//! gRPC and from Rust.
 //!
 //! **See also:** the core's test of the same name, which tries every kind of write of documents.
 
@@ -15,10 +15,8 @@ use serde_json::json;
 use tonic::Code;
 
 use super::support::deadline::eventually;
-use super::support::processes::{BINARY, Processes, READY_TIMEOUT, channel};
-use super::support::released::Released;
-use super::support::users::{PASSWORD, Served, call, create_user};
-use super::upgrade::run_until_done;
+use super::support::processes::{Processes, READY_TIMEOUT, channel};
+use super::support::users::{Served, call};
 
 #[allow(clippy::unnecessary_wraps, reason = "it is the value of an optional field")]
 fn key(id: &str, retry: bool) -> Option<v1::RequestId> {
@@ -57,23 +55,6 @@ fn count_up(request_id: Option<v1::RequestId>) -> Call {
         ..Default::default()
     };
     ("DocumentService/UpdateDocument", request.encode_to_vec())
-}
-
-/// Counts up in all documents of `films`.
-fn count_all_up(request_id: Option<v1::RequestId>) -> Call {
-    let request = v1::UpdateDocumentsRequest {
-        database: "films".into(),
-        filter: "lambda d: True".into(),
-        patch_lambda: "lambda d: {'n': d['n'] + 1}".into(),
-        request_id,
-        ..Default::default()
-    };
-    ("DocumentService/UpdateDocuments", request.encode_to_vec())
-}
-
-fn create_database(name: &str, request_id: Option<v1::RequestId>) -> Call {
-    let request = v1::CreateDatabaseRequest { name: name.into(), request_id, ..Default::default() };
-    ("DatabaseService/CreateDatabase", request.encode_to_vec())
 }
 
 fn acquire(request_id: Option<v1::RequestId>) -> Call {
@@ -185,65 +166,4 @@ async fn a_claim_that_is_repeated_takes_one_job_and_its_key_serves_no_other_writ
         );
     }
     assert_eq!(jobs.count_all().await.expect("counts").count, 7);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_retry_that_crosses_the_upgrade_is_applied_once() {
-    // The first release has neither owners of keys nor memos, and the second no contents of keys.
-    for commit in ["16d7c18", "ccd684f", "122f30e"] {
-        retry_after_upgrade_from(commit).await;
-    }
-}
-
-async fn retry_after_upgrade_from(commit: &str) {
-    let released = match Released::unpack(commit) {
-        Ok(released) => released,
-        Err(reason) => return println!("SKIPPED a retry across the upgrade: {reason}"),
-    };
-    let mut cluster = Processes::describe(1, 1, 1);
-    for node in cluster.nodes.values_mut() {
-        node.replace_program(&released.server);
-    }
-    cluster.start_all().await;
-    let nodes = ["m1", "w1"].map(|name| cluster.clients[name].clone());
-    let run = async |script: &str| run_until_done(&released.shell, &nodes[0], script).await;
-    run("create films").await;
-    run("use films\ninsert {\"_id\": \"counter\", \"n\": 0}").await;
-    let password = cluster.directory().join("password");
-    std::fs::write(&password, PASSWORD).expect("writes");
-    run(&format!("user create ada admin password_file={}", password.display())).await;
-    let created = run("user token create ada test").await;
-    let ada = created["token"].as_str().expect("it shows the token").to_owned();
-
-    let calls = |retry| {
-        let create = create_database("old", key("create", retry));
-        [count_up(key("count", retry)), create, acquire(key("claim", retry))]
-    };
-    for call in calls(false) {
-        assert_eq!(send(&nodes[0], &ada, call).await, Code::Ok);
-    }
-
-    assert_eq!(send(&nodes[0], &ada, count_all_up(key("all", false))).await, Code::Ok);
-
-    cluster.stop_for(BINARY).await;
-    cluster.start_all().await;
-    let open = cluster.serving(&["m1"], |client| client.create_database("new")).await;
-    let bob = create_user(&open, "bob", "admin").await;
-    for node in &nodes {
-        for call in calls(true) {
-            let method = call.0;
-            assert_eq!(send(node, &ada, call).await, Code::Ok, "{method}");
-        }
-    }
-    // The first release has kept no answer for a change of many documents.
-    let repeated = send(&nodes[0], &ada, count_all_up(key("all", true))).await;
-    assert_eq!(repeated == Code::Ok, commit != "16d7c18", "{commit}: {repeated:?}");
-    assert_eq!(counted(&open).await, 2);
-
-    // A key from before the upgrade does not swallow the new write of another user.
-    assert_eq!(send(&nodes[0], &bob, count_up(key("count", false))).await, Code::Ok);
-    assert_eq!(counted(&open).await, 3);
-    let create = create_database("cars", key("create", false));
-    assert_eq!(send(&nodes[0], &bob, create).await, Code::Ok);
-    open.get_database("cars").await.expect("it was created");
 }

@@ -30,7 +30,7 @@
 //! - `web` proves what HTTP promises, and who may use each route.
 //! - `revoking` proves that a wait for a lock ends with its right.
 //! - `rights` proves who may do what, for every call and every message.
-//! - `idempotency_keys` proves that the key of a write is its user's own, also across an upgrade.
+//! - `idempotency_keys` proves that the key of a write is its user's own.
 //! - `tokens` proves that a token makes nothing that outlives it.
 //! - `audit` proves that the audit log has the true result of each stream.
 //! - `exposure` proves that no port outside loopback opens a cluster to everyone.
@@ -43,7 +43,7 @@
 //! - `stopping` proves that a node ends in time, whatever its clients do.
 //! - `descriptors` proves that idle clients do not use up the open files that a node needs.
 //! - `unopened` proves that no data is lost when a page file cannot be opened or a log is missing.
-//! - `upgrade` proves that a cluster of each release is upgraded, and that releases do not mix.
+//! - `upgrade` proves that a node of an earlier release is refused, and that `status` names it.
 //! - `ways_back` proves the recoveries, with the commands of the manual.
 //! - `replaced_databases` proves that the requests of users follow a database to its new id.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.

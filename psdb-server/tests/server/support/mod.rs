@@ -7,7 +7,6 @@ pub(crate) mod faults;
 pub(super) mod namespaces;
 pub(super) mod pace;
 pub(super) mod processes;
-pub(super) mod released;
 pub(crate) mod small_disks;
 pub(super) mod users;
 pub(super) mod writers;
