@@ -38,6 +38,8 @@ const LONGEST_HASH: usize = 512;
 struct Follower {
     /// The version that it has.
     version: u64,
+    /// False for a node that is only expected.
+    has_asked: bool,
     warnings: Vec<String>,
     at: Instant,
 }
@@ -69,7 +71,8 @@ impl Followers {
         let mut known = self.known.lock();
         for node in nodes {
             if known.get(&node).is_none_or(|follower| follower.at < at) {
-                known.insert(node, Follower { version: 0, warnings: Vec::new(), at });
+                let warnings = Vec::new();
+                known.insert(node, Follower { version: 0, has_asked: false, warnings, at });
             }
         }
     }
@@ -102,10 +105,12 @@ impl Followers {
         let _ = env.timeout(patience, all).await;
     }
 
-    /// Those of these nodes that have not confirmed this version.
-    fn behind(&self, mut nodes: Vec<String>, version: u64) -> Vec<String> {
+    /// Those of these nodes that have not confirmed this version. In a new cluster, a living node
+    /// that has not asked yet is starting, and waits for the rules before it serves.
+    fn behind(&self, mut nodes: Vec<String>, version: u64, is_new: bool) -> Vec<String> {
         let known = self.known.lock();
-        nodes.retain(|name| known.get(name).is_none_or(|node| node.version < version));
+        let is_behind = |node: &Follower| node.version < version && (node.has_asked || !is_new);
+        nodes.retain(|name| known.get(name).is_none_or(is_behind));
         nodes
     }
 }
@@ -127,7 +132,8 @@ impl Core {
             }
             AccessRequest::Follow { node, known, wait, warnings } => {
                 let at = self.env.instant();
-                self.followers.note(node, Follower { version: known, warnings, at });
+                let follower = Follower { version: known, has_asked: true, warnings, at };
+                self.followers.note(node, follower);
                 // The answer has to arrive before the node gives up.
                 Ok(self.newer_rules(known, wait.min(timeout / 3 * 2)).await)
             }
@@ -157,7 +163,7 @@ impl Core {
         }
     }
 
-    /// Returns the nodes that have not confirmed the change.
+    /// Returns the nodes that may still allow what the change has taken away.
     async fn change_access(
         &self,
         write: ClientWrite,
@@ -165,10 +171,13 @@ impl Core {
         timeout: Duration,
     ) -> Answer<Vec<String>> {
         let change = checked(change)?;
-        // The first user makes users required, so its caller could not repeat the request.
         let is_first = matches!(change, AccessChange::CreateUser { .. })
             && self.group.state().access().users.is_empty();
-        let patience = if is_first { OBEY_TIMEOUT.min(timeout / 2) } else { OBEY_TIMEOUT };
+        // Once users are required, a caller without one cannot send its request again.
+        let is_last_attempt = is_first || matches!(change, AccessChange::Require(true));
+        let patience =
+            if is_last_attempt { OBEY_TIMEOUT.min(timeout / 3 * 2) } else { OBEY_TIMEOUT };
+        let takes_away = change.takes_access_away();
 
         let mut key = [0; 32];
         for part in key.chunks_mut(8) {
@@ -185,8 +194,10 @@ impl Core {
             self.followers.expect(living, self.health.leading_since());
         }
         self.followers.wait_for(&self.env, version, patience).await;
-        let all = if has_followers { self.nodes(|_| true) } else { Vec::new() };
-        Ok(self.followers.behind(all, version))
+
+        let takes_away = takes_away || (is_first && self.group.state().access().is_required);
+        let all = if has_followers && takes_away { self.nodes(|_| true) } else { Vec::new() };
+        Ok(self.followers.behind(all, version, is_first))
     }
 
     /// The names of all masters, and of the workers whose status fits.

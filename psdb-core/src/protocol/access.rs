@@ -386,7 +386,7 @@ pub enum AccessRequest {
 pub enum AccessResponse {
     /// The change was made.
     Changed {
-        /// The nodes that may still have the rules before it.
+        /// The nodes that may still allow what it has taken away.
         unconfirmed: Vec<String>,
     },
     /// All rules. An answer to [`AccessRequest::List`] has no secrets.

@@ -53,8 +53,8 @@ impl FirstUser {
         };
         // If the rules have changed before, the cluster is not new.
         while access.rules().await.is_ok_and(|rules| rules.version == 0) {
-            match client.change_access(create.clone()).await {
-                Ok(()) | Err(Error::UserExists { .. }) => {
+            match client.store_access_change(create.clone()).await {
+                Ok(_) | Err(Error::UserExists { .. }) => {
                     return tracing::info!(user = self.name, "the first user can log in");
                 }
                 Err(error) => tracing::debug!(%error, "the first user was not created yet"),

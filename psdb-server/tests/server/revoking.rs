@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use psdb::client::{FeedPlace, Retention};
-use psdb::internal::protocol::{AccessChange, Right};
+use psdb::internal::protocol::{AccessChange, Hidden, Right};
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::feed_service_client::FeedServiceClient;
@@ -213,10 +213,27 @@ async fn a_revocation_fails_until_every_node_enforces_it() {
     let grant = AccessChange::Grant { name: "leaver".into(), right: right() };
     client.change_access(grant).await.expect("a new permission does not need all nodes");
     cluster.node("w2").signal("-CONT");
+    let new_password =
+        AccessChange::SetPassword { name: "leaver".into(), password: Hidden("a hash".into()) };
     eventually("w2 follows again", WAIT, || async {
-        let unconfirmed = client.store_access_change(AccessChange::Require(false)).await;
+        let unconfirmed = client.store_access_change(new_password.clone()).await;
         if unconfirmed.as_ref().is_ok_and(Vec::is_empty) { Ok(()) } else { Err(unconfirmed) }
     })
     .await;
     revoke().await.expect("all nodes enforce it");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_user_names_a_node_that_still_serves_everyone() {
+    let mut cluster = Processes::start(1, 2, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("films")).await;
+    let note = cluster.directory().join("w2/no-users");
+    eventually("w2 follows the rules", WAIT, || async { std::fs::read(&note) }).await;
+
+    cluster.node("w2").signal("-STOP");
+    let rights = [Right::parse("cluster").expect("a right")].into();
+    let user =
+        AccessChange::CreateUser { name: "ada".into(), password: Hidden("a hash".into()), rights };
+    let error = client.change_access(user).await.expect_err("w2 does not know of users");
+    assert!(error.to_string().contains("'w2'"), "{error}");
 }

@@ -6,10 +6,10 @@
 
 use psdb::Client;
 use psdb::client::Problem;
+use psdb::internal::protocol::ProblemKind;
+use psdb::internal::transport::PROTOCOL;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::internal::{HandshakeRequest, Node, Role};
-use psdb::protocol::ProblemKind;
-use psdb::transport::PROTOCOL;
 
 use super::support::deadline::eventually;
 use super::support::processes::{Processes, READY_TIMEOUT, channel};

@@ -25,18 +25,17 @@ impl Client {
     /// [`Error::UserNotFound`], [`Error::UserExists`], [`Error::InvalidRequest`];
     /// [`Error::Unavailable`], also if the change is stored and a node has not confirmed it.
     pub async fn change_access(&self, change: AccessChange) -> Result<()> {
-        let takes_away = change.takes_access_away();
         let unconfirmed = self.store_access_change(change).await?;
-        if unconfirmed.is_empty() || !takes_away {
+        if unconfirmed.is_empty() {
             return Ok(());
         }
 
         let nodes = if unconfirmed.len() == 1 { "node" } else { "each of the nodes" };
         Err(Error::Unavailable {
             what: format!("{nodes} '{}'", unconfirmed.join("', '")),
-            reason: "the change is stored, and all other nodes enforce it. A node that is down \
-                     gets it when it starts. One that runs without contact to the masters still \
-                     allows the former access, so stop it or repair its network"
+            reason: "the change is stored, and all other nodes enforce it, so do not repeat it. A \
+                     node that runs without contact to the masters may allow the former access. \
+                     If it runs, stop it, or repair its network until 'status' shows it again"
                 .into(),
             outcome: Outcome::Unknown,
         })

@@ -45,7 +45,7 @@ impl Client {
         self.router.stopping.closed().await;
     }
 
-    /// As [`Client::change_access`], but returns the nodes that have not confirmed the change.
+    /// As [`Client::change_access`], but returns the nodes that may still allow the former access.
     ///
     /// # Errors
     ///
