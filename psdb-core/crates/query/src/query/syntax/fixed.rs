@@ -84,6 +84,14 @@ impl Finder<'_> {
                     left = right;
                 }
             }
+            // `x[name] if name in x else ...` reads a field, which an index may have.
+            Kind::Conditional(parts) => {
+                if let Kind::Compare(name, rest) = &mut parts.condition.kind
+                    && matches!(rest[..], [(Comparator::In, _)])
+                {
+                    self.fix_if_constant(name);
+                }
+            }
             Kind::Comprehension(parts) => {
                 parts.clauses.iter_mut().for_each(|it| self.fix_if_container(&mut it.source));
             }
