@@ -777,3 +777,88 @@ def test_a_patch_and_a_unique_index_do_not_miss_a_name_of_python(raw):
     accounts.create_index("user_name", unique=True)
     accounts.insert_many(Named(user_name=str(n)) for n in range(100))
     assert "scan" not in str(accounts.explain(lambda a: a.user_name == "ada"))
+
+
+def test_an_upsert_stores_computed_defaults_once(raw):
+    class Member(BaseModel):
+        mail: str
+        visits: int = 0
+        uid: uuid.UUID = Field(default_factory=uuid.uuid4)
+
+    members = raw.with_model(Member)
+    members.create_index("mail", unique=True)
+    for upsert in [
+        lambda: members.upsert_by("mail", {"mail": "a"}),
+        lambda: members.update("b", {"mail": "b"}, upsert=True) or "b",
+        lambda: members.update("c", lambda m: {"mail": "c", "visits": 1}, upsert=True) or "c",
+    ]:
+        first = members.get(upsert()).uid
+        assert members.get(upsert()).uid == first
+    with pytest.raises(psdb.InvalidArgument, match=r"computes \['uid'\]"):
+        members.with_key("k").update("d", {"mail": "d"}, upsert=True)
+
+
+class Home(BaseModel, alias_generator=to_camel, populate_by_name=True):
+    zip_code: int
+    country: str = "NO"
+
+
+class Person(BaseModel, alias_generator=to_camel, populate_by_name=True):
+    full_name: str = ""
+    rank: int = 5
+    home_address: Home | None = None
+    earlier: list[Home] = []
+
+
+def test_nested_objects_are_compared_as_they_are_read(raw):
+    forms = [{"zipCode": 1, "country": "NO"}, {"zip_code": 1}, {"zipCode": 1, "junk": 0}]
+    raw.insert_many({"homeAddress": it, "earlier": [it]} for it in [*forms, {"zipCode": 2}])
+    raw.insert({})
+    people, home = raw.with_model(Person), Home(zip_code=1)
+    homes = [home]
+    for test in [
+        lambda p: p.home_address == home,
+        lambda p: p.home_address != home,
+        lambda p: p.home_address in homes,
+        lambda p: home in p.earlier,
+        lambda p: p.earlier == homes,
+    ]:
+        assert people.count(test) == sum(map(test, people))
+
+
+def test_a_sort_by_a_path_has_the_default(raw):
+    raw.insert_many([{"rank": 7}, {}, {"rank": 3}])
+    people = raw.with_model(Person)
+    people.create_index("rank")
+    assert [it.rank for it in people.find(sort="rank", limit=3)] == [3, 5, 7]
+
+
+def test_a_join_and_a_search_do_not_miss_a_name_of_python(raw):
+    people = raw.with_model(Person)
+    people.insert(Person(full_name="fox"))
+    joined = people.pipeline().join(people, "full_name", field="full_name", name="other")
+    names = joined.select(lambda r: r.other.full_name)
+    assert names.to_list() == ["fox"]
+    assert len(people.search("fox", field="full_name").to_list()) == 1
+
+    id = raw.insert({"full_name": "fox"})
+    for ask in [names.to_list, lambda: people.search("fox", field="full_name").to_list()]:
+        with pytest.raises(psdb.InvalidValue, match="lacks the field 'fullName'"):
+            ask()
+    with pytest.raises(psdb.InvalidValue, match="lacks the field"):
+        people.count(lambda p: psdb.search.matches(p.full_name, "fox"))
+    people.replace(id, people.get(id))
+    assert names.to_list() == ["fox"] * 4
+    assert len(people.search("fox", lambda p: p.rank == 5, field="full_name").to_list()) == 2
+
+
+def test_an_index_serves_a_nested_alias(raw):
+    class Resident(BaseModel):
+        home: Home
+
+    residents = raw.with_model(Resident)
+    residents.insert_many(Resident(home=Home(zip_code=n)) for n in range(100))
+    raw.insert({"home": {"zip_code": 7}})
+    residents.create_index("home.zip_code")
+    residents.deny_full_scan()
+    assert residents.count(lambda r: r.home.zip_code == 7) == 2

@@ -27,6 +27,7 @@ from ._arguments import (
     moment,
     query,
     ranked,
+    searched,
     several,
 )
 from ._arrow_files import parquet_copies
@@ -509,7 +510,9 @@ class Database(Generic[T]):
         model = self._model
         spec, scored = ranked(model, filter, parameters, skip, limit, select, with_score, strict)
         key = None if field is None else index_fields((field,), model)[0]
-        call = self._documents.search(spec, scored, words, key, language, any_word)
+        call = self._documents.search(
+            searched(spec, field, model), scored, words, key, language, any_word
+        )
         return self._ranking(call, select, with_score)
 
     @overload
@@ -585,7 +588,9 @@ class Database(Generic[T]):
         spec, scored = ranked(model, filter, parameters, skip, limit, select, with_score, strict)
         [key] = index_fields((field,), model)
         numbers = plain(vector) if is_array(type(vector)) else vector
-        call = self._documents.nearest(spec, scored, key, numbers, metric, candidates)
+        call = self._documents.nearest(
+            searched(spec, field, model), scored, key, numbers, metric, candidates
+        )
         return self._ranking(call, select, with_score)
 
     def page(

@@ -18,7 +18,7 @@ from . import _pydantic
 from ._conversions import Fields as Fields
 from ._conversions import check_unconverted, converted, read_patch, refusal, unstable
 from ._errors import InvalidArgument, InvalidValue
-from ._models import check_values, fields, is_model, reader
+from ._models import NO_DEFAULT, check_values, fields, is_model, is_typed_dict, reader
 from ._names import check_names, unseen_values
 from ._native import stored
 from ._pydantic import is_validated
@@ -36,7 +36,9 @@ class Traits(NamedTuple):
 
     #: The stored name of each field but those of PSDB, with all names that it is read from.
     names: dict[str, list[str]]
+    #: The fields that every document stores: those without a default, or with a computed one.
     required: frozenset[str]
+    computed: frozenset[str]
     #: Whether a replacement needs the stored document, because other fields can count.
     sees_others: bool
     #: Whether a field that it lacks can hide one that is set.
@@ -59,9 +61,12 @@ def traits(model: Any) -> Traits:
     has_code, extra = _pydantic.sees_document(model), _pydantic.extra(model)
     renamed = [it for it in known.values() if it.places]
     relates = is_validated(model) and _pydantic.relates_fields(model)
+    optional = () if is_typed_dict(model) else (it for it in known.values() if not it.is_required)
+    computed = frozenset(it.stored_name for it in optional if it.default is NO_DEFAULT)
     return Traits(
         names,
-        frozenset(it.stored_name for it in known.values() if it.is_required),
+        computed | {it.stored_name for it in known.values() if it.is_required},
+        computed,
         has_code or extra == "forbid" or (extra == "ignore" and bool(renamed)),
         has_code or any(it.places[0] != (it.stored_name,) for it in renamed),
         relates or hasattr(model, "__post_init__"),
@@ -111,6 +116,13 @@ def converted_patch(model: type, patch: Fields, has_key: bool) -> Fields:
         return read_patch(model, values)
 
     return patch if _pydantic.sees_document(model) else converted(model, patch, read, has_key)
+
+
+def computed_defaults(model: type, old: Fields, patch: Fields) -> Fields:
+    """The values of `default_factory` that an upsert stores. They differ at each reading."""
+    names = () if "_version" in old else traits(model).computed - patch.keys()
+    values: Fields = stored(read_again(model, old | patch)) if names else {}
+    return {name: it for name, it in values.items() if name in names}
 
 
 def check_matches(model: type, function: Any, document: Fields) -> None:

@@ -191,13 +191,16 @@ class ModelWrites:
         self._check_sees(index, keys, [_value_at(fields, key) for key in keys])
 
         def write(client: _native.Client) -> Steps[Any]:
+            defaults: Fields = {}
             texts = (key if is_lambda(key) else path_texts(path_names(key))[1] for key in keys)
             calls = ", ".join(f"({text}\n)(_psdb_d)" for text in texts)
             reads = _native.Documents(client.for_preview(), self._name)
             for values in (yield from self._computed(fields, f"lambda _psdb_d: [{calls}]", None)):
                 old = yield reads.get_by(index, values if len(keys) > 1 else values[0])
                 self._decide(lambda it: self._check(it, change), _Preview(old or {}, fields))
-            return (yield _native.Documents(client, self._name).upsert_by(index, fields))
+                defaults = {} if is_object else self._defaults(_Preview(old or {}, fields))
+            given = fields | defaults if defaults else fields
+            return (yield _native.Documents(client, self._name).upsert_by(index, given))
 
         if not (needs_preview and keys):
             return (yield self._documents.upsert_by(index, fields))
@@ -248,7 +251,7 @@ class ModelWrites:
 
         def checked(preview: _Preview) -> Change:
             self._check(preview, change)
-            return change
+            return _adding(change, self._defaults(preview))
 
         return (yield from self._write_unchanged(id, change, checked))
 
@@ -343,7 +346,7 @@ class ModelWrites:
         return known.relates_fields and not (is_whole and change.function is None)
 
     def _is_partial(self, change: Change) -> bool:
-        """Whether a patch lacks a field without which the model reads no document."""
+        """Whether a patch lacks a field that a new document needs."""
         names = change.fields if change.function is None else change.checked
         is_known = change.kind == "update" and names is not None
         return is_known and not traits(self._model).required.issubset(names)
@@ -368,6 +371,16 @@ class ModelWrites:
     def _check(self, preview: _Preview, change: Change) -> None:
         removed = [names[0] for names in map(path_names, change.unset) if len(names) == 1]
         checks.check_patch(self._model, *preview, removed, change.function is not None)
+
+    def _defaults(self, preview: _Preview) -> Fields:
+        defaults = checks.computed_defaults(self._model, *preview)
+        if defaults and self._client.has_key():
+            raise InvalidArgument(
+                f"{self._model.__name__} computes {sorted(defaults)} for a new document, so a "
+                "retry would be another write; give these fields, or upsert without the key in "
+                "client.with_key(key).run_transaction(...)"
+            )
+        return defaults
 
     def _decide(self, check: Callable[[_Preview], Any], preview: _Preview) -> Any:
         """Runs a check. The database itself refuses a lambda that returns no fields."""
@@ -399,9 +412,10 @@ class ModelWrites:
 
             write = (preview and self._decide(checked, preview)) or unseen or change
             is_new = not preview or "_version" not in preview.old
+            is_conditional = self._needs_condition(change) or self._is_partial(change)
             if self._client.has_key() and self._is_partial(write):
                 write = write._replace(upsert=False)  # The document may be deleted meanwhile.
-            if self._client.has_key() or (is_new and not self._needs_condition(change)):
+            if self._client.has_key() or (is_new and not is_conditional):
                 return (yield self._documents.write_one(id, write.sent()))
             if not preview or is_new:
                 try:
@@ -507,6 +521,18 @@ def _as_function(change: Change) -> Change:
         return change
     parameters = {"_psdb_new": change.fields}
     return change._replace(fields=None, function="lambda d: _psdb_new", parameters=parameters)
+
+
+def _adding(change: Change, fields: Fields) -> Change:
+    """The same write with more fields."""
+    if not fields:
+        return change
+    if change.function is None:
+        return change._replace(fields=change.fields | fields)
+    text = f"lambda _psdb_d: {{**_psdb_more, **({change.function}\n)(_psdb_d)}}"
+    return change._replace(
+        function=text, parameters={**(change.parameters or {}), "_psdb_more": fields}
+    )
 
 
 def _only_new(change: Change) -> Change:

@@ -22,10 +22,11 @@ from ._arguments import (
 )
 from ._errors import InvalidQuery
 from ._files import ExportFormat, ImportOptions, exported, import_options, import_paths
-from ._lambdas import Argument, Purpose, item_in, other_names, with_field
+from ._lambdas import Argument, Purpose, item_in, other_names, row_of, unstored, with_field
 from ._lambdas.parameters import sent_parameters
 from ._lambdas.terms import RESERVED
 from ._models import reader
+from ._names import stored_path
 from ._reports import Plan
 from ._results import Results
 from ._runner import Runner, same, wait
@@ -128,9 +129,17 @@ class Pipeline(Generic[T]):
         if not keys or len(keys) != len(fields):
             raise InvalidQuery("a join needs one field for each key")
         name = name or (PurePath(other._name).name.split(".")[0] if other._files else other._name)
+        longer = self._with(other)
+        if isinstance(other._model, type):
+            if tests := [it for path in fields if (it := unstored(path, other._model, "d"))]:
+                check = (("filter", (f"lambda d: {' or '.join(tests)}", None)),)
+                longer = longer._keeping("let", other._name, check, f"unstored_{len(self._steps)}")
+            fields = [stored_path(other._model, it) for it in fields]
+
         first, *more = zip(keys, fields, strict=True)
-        known = with_field(self._model, name, None) if exists is None else self._model
-        return self._with(other)._then(known, "join", other._name, *first, name, left, exists, more)
+        known = with_field(self._model, name, row_of(other._model))
+        known = known if exists is None else self._model
+        return longer._then(known, "join", other._name, *first, name, left, exists, more)
 
     def union(self, other: str | PathLike[str] | Database[Any] | Pipeline[Any]) -> Pipeline[Any]:
         """Returns its own results, and then those of a database, a file or another pipeline."""

@@ -10,8 +10,8 @@ from ._errors import FieldWarning, InvalidValue, SkippedWarning
 # How many documents were skipped, the id of the first, and its exception.
 Skipped = tuple[int, str, str] | None
 
-#: Begins the key that a lambda misses in place of a field that only a validator could supply.
-UNREAD = "only a validator knows "
+#: Begins the key that a lambda misses in place of a field that only its model could supply.
+UNREAD = "only the model knows "
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
 
@@ -26,13 +26,13 @@ def warn(message: str, category: type[Warning] = SkippedWarning) -> None:
 
 
 def check_read(skipped: Skipped) -> None:
-    """Raises if a lambda needed a field that a validator of the model may supply."""
+    """Raises if a lambda needed a field that only the model can supply."""
     if skipped and UNREAD in skipped[2]:
         name = skipped[2].split(UNREAD, 1)[1].split("'")[0]
         raise InvalidValue(
-            f"the document {skipped[1]!r} lacks the field {name!r}, and PSDB cannot run the "
-            "validator that may supply it; store such documents in the present form with "
-            "replace(id, get(id)), or write the lambda as a string, which sees stored values"
+            f"the document {skipped[1]!r} lacks the field {name!r}, which its model may take from "
+            "a validator, another name or a default; store such documents in the present form with "
+            "replace(id, get(id)), or ask without the model to see stored values"
         )
 
 

@@ -23,8 +23,16 @@ from typing import Any, TypeAlias
 from .._conversions import check_unconverted, read_patch
 from .._errors import InvalidQuery
 from .._model_checks import check_patch_alone, check_patch_names, traits
-from .._names import alias_table, layout, with_stored_names
+from .._names import (
+    alias_table,
+    layout,
+    may_be_elsewhere,
+    stored_path,
+    unseen_values,
+    with_stored_names,
+)
 from .._native import known_text, path_names, path_texts
+from .._warnings import UNREAD
 from .fields import model_of, warn_of_unknown
 from .parameters import sent_text
 from .patch_values import known_values
@@ -42,9 +50,11 @@ __all__ = [
     "keeping_defaults",
     "other_names",
     "read_path",
+    "row_of",
     "translate",
     "translate_patch",
     "translate_step",
+    "unstored",
     "with_field",
 ]
 
@@ -157,6 +167,23 @@ def read_path(
     return text.bound((), taken), text.result
 
 
+def unstored(path: str, model: Argument, document: str) -> str | None:
+    """A condition that is false, or raises if a model reads a value where nothing is stored.
+
+    It is for joins and searches, which take a stored path. `None` if the model reads only that.
+    """
+    model = model_of(argument_shape(model))
+    names = path_names(stored_path(model, path, warns=False))
+    if not model or not (may_be_elsewhere(model, names) or unseen_values(model, names)):
+        return None
+    own = document
+    for at, name in enumerate(names):
+        own = f"({own} or {{}}).get({name!r})" if at else f"{own}.get({name!r})"
+    read = _path_text((path,), False, model, "value")
+    is_read = "True" if read.parameters else f"({read.text})({document}) is not None"
+    return f"{own} is None and {is_read} and {{}}[{UNREAD + '.'.join(names)!r}]"
+
+
 def with_field(row: Argument, name: str, value: Argument) -> Argument:
     """What is known of results to which a step has added a field."""
     shape = as_row(argument_shape(row))
@@ -189,6 +216,11 @@ def other_names(row: Argument, name: str) -> Iterator[tuple[str, str, Argument]]
         yield stored, f"lambda d: {renamed}[{stored!r}]", of_annotation(annotation)
     elif stored != name:
         yield stored, plain, None
+
+
+def row_of(model: Argument) -> Shape:
+    """What is known of a document that has become a part of a result."""
+    return as_row(argument_shape(model))
 
 
 def item_in(items: Argument) -> Argument:

@@ -12,10 +12,10 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from .._models import NO_DEFAULT, Field, fields, is_model
+from .._models import NO_DEFAULT, Field, fields, is_model, is_typed_dict
 from .._names import layout, stored_names
 from .._native import path_texts
-from .._pydantic import Place, sees_document
+from .._pydantic import Place, extra, sees_document
 from .._values import OWN_FIELDS, OWN_TIMES
 from .._warnings import UNREAD
 from . import shapes
@@ -47,7 +47,7 @@ class FieldReader:
         kept.parameters, kept.has_defaults = self.parameters, self.has_defaults
         return kept
 
-    def path(self, names: list[str], has_defaults: bool) -> Term:
+    def path(self, names: list[str]) -> Term:
         """Returns the value at a path in the document."""
         term, field = self._document, None
         for given in names:
@@ -55,7 +55,7 @@ class FieldReader:
             field = field_of(term.shape, name)
             key = field.stored_name if field else name
             is_own = term is self._document and key in OWN_FIELDS
-            default = field.default if field and has_defaults and not is_own else None
+            default = field.default if field and not is_own else None
             if default is not None and default is not NO_DEFAULT:
                 text = f"{term.text}.get({key!r}, {self._constant(name, default)})"
                 if term is not self._document:
@@ -109,6 +109,28 @@ class FieldReader:
             missing = self._constant(name, field.default) if has_default else text
             text = self._first_of(owner, field, missing)
         return Term(text, self._shape_of(field, is_own), is_own_time=self._is_own_time(owner, key))
+
+    def _as_read(self, text: str, shape: Shape, outer: tuple[type, ...] = ()) -> str:
+        """A value whose objects have just the fields of their models, so that `==` is Python's."""
+        model, name = shape.kind, f"value_{len(outer)}"
+        if model in (list, dict) and shape.is_stored and shape.parts:
+            item = self._as_read(name, shape.parts[-1], (*outer, model))
+            if item == name:
+                return text
+            made = f"[{item} for {name} in {text}]"
+            if model is dict:
+                made = f"{{key_: {item} for key_, {name} in {text}.items()}}"
+            return f"(None if {text} is None else {made})" if shape.may_be_none else made
+        if not is_model(model) or is_typed_dict(model) or extra(model) == "allow" or model in outer:
+            return text
+
+        pairs = []
+        for attribute, field in fields(model).items():
+            if field.stored_name not in OWN_FIELDS:
+                read = self._field(Term(name, shape), attribute, field)
+                value = self._as_read(read.text, read.shape, (*outer, model))
+                pairs.append(f"{field.stored_name!r}: {value}")
+        return f"(lambda {name}: None if {name} is None else {{{', '.join(pairs)}}})({text})"
 
     def _has_choices(self, owner: Term, field: Field) -> bool:
         is_spare = bool(field.spare_name) and self._reads_spare_names

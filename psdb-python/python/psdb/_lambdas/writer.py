@@ -21,6 +21,7 @@ from .._errors import InvalidQuery
 from .._models import is_model, is_typed_dict
 from .._names import alias_table
 from .._values import OWN_FIELDS, Real
+from .._warnings import UNREAD
 from . import calls, patches, shapes
 from .calls import Argument, Function, Spread, iterated
 from .comparisons import check_comparable, compare
@@ -548,7 +549,10 @@ class Writer(FieldReader):
         owner = owner or self._term(target)
         if owner.shape.kind is Named:
             name = owner.shape.detail
-            return calls.call_function(f"{name}.{method}" if method else name, given, named)
+            name = f"{name}.{method}" if method else name
+            result = calls.call_function(name, given, named)
+            is_on_path = name == "search.matches" and node.args and _is_path(node.args[0])
+            return self._if_stored(node.args[0], result) if is_on_path else result
         if not method:
             return Term(calls.call(owner.text, given, named, returned), UNKNOWN)
 
@@ -560,6 +564,14 @@ class Writer(FieldReader):
         if method == "get" and 1 <= len(given) <= 2 and not isinstance(given[0], Spread):
             return self._get(owner, node.args[0], [calls.as_term(it) for it in given[1:]])
         return calls.call_method(owner, method, given, named)
+
+    def _if_stored(self, path: ast.expr, test: Term) -> Term:
+        """A test of a stored path, which raises where the model reads another value."""
+        read, kept = self._term(path).text, self._stored_path(path).text
+        if read == kept or not isinstance(path, ast.Attribute):
+            return test
+        unread = f"{{}}[{UNREAD + path.attr!r}]"
+        return Term(f"(({read} == {kept} or {unread}) and {test.text})", test.shape)
 
     def _stored_path(self, node: ast.expr) -> Term:
         """Reads a path as a search index on it does."""
@@ -586,9 +598,29 @@ class Writer(FieldReader):
             left = self._compared(node.left)
             for operator, operand in zip(node.ops, node.comparators, strict=True):
                 right = self._compared(operand)
-                conditions += compare(left, _SYMBOLS[type(operator)], right, node in self._required)
+                one, other = self._by_fields(left, operator, right)
+                conditions += compare(one, _SYMBOLS[type(operator)], other, node in self._required)
                 left, self._is_conditional = right, True
         return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
+
+    def _by_fields(self, left: Term, operator: ast.cmpop, right: Term) -> tuple[Term, Term]:
+        """The operands of a comparison. Objects of one model are compared as it reads them."""
+        is_member = isinstance(operator, ast.In | ast.NotIn)
+        other = shapes.item_of(right.shape) if is_member else right.shape
+        is_equality = is_member or isinstance(operator, ast.Eq | ast.NotEq)
+        is_alike = left.shape.kind is other.kind and self._document not in (left, right)
+        if not (is_equality and is_alike and self._reads_spare_names):
+            return left, right
+
+        texts = [self._as_read(it.text, it.shape) for it in (left, right)]
+        if texts[0] == left.text:
+            return left, right
+        if texts[1] == right.text and is_member:
+            item = self._as_read("member_", other)
+            return Term(texts[0], UNKNOWN), Term(f"[{item} for member_ in {right.text}]", UNKNOWN)
+        if texts[1] == right.text:
+            return left, right
+        return Term(texts[0], UNKNOWN), Term(texts[1], UNKNOWN)
 
     def _compared(self, node: ast.expr) -> Term:
         if isinstance(node, Outside) and (cls := shapes.own_comparer(self._value(node))):
@@ -790,7 +822,7 @@ class PathWriter(FieldReader):
         """As `Writer.document_lambda`."""
         self._document = Term("d", shape)
         self._reads_spare_names = self._has_guards = purpose != "index"
-        terms = [self.path(names, has_defaults=purpose != "index order") for names in paths]
+        terms = [self.path(names) for names in paths]
         if purpose == "result":
             terms = list(map(_as_spelled, terms))
         if not is_dict:
