@@ -842,9 +842,10 @@ def test_a_join_and_a_search_do_not_miss_a_name_of_python(raw):
     assert len(people.search("fox", field="full_name").to_list()) == 1
 
     id = raw.insert({"full_name": "fox"})
-    for ask in [names.to_list, lambda: people.search("fox", field="full_name").to_list()]:
-        with pytest.raises(psdb.InvalidValue, match="lacks the field 'fullName'"):
-            ask()
+    with pytest.raises(psdb.InvalidValue, match="lacks the field 'fullName'"):
+        names.to_list()
+    with pytest.raises(psdb.InvalidArgument, match=f"does not see documents such as '{id}'"):
+        people.search("fox", field="full_name")
     with pytest.raises(psdb.InvalidValue, match="lacks the field"):
         people.count(lambda p: psdb.search.matches(p.full_name, "fox"))
     people.replace(id, people.get(id))
@@ -862,3 +863,17 @@ def test_an_index_serves_a_nested_alias(raw):
     residents.create_index("home.zip_code")
     residents.deny_full_scan()
     assert residents.count(lambda r: r.home.zip_code == 7) == 2
+
+
+def test_a_search_of_asyncio_is_checked_too():
+    async def search():
+        async with await psdb.aio.memory() as client:
+            raw = await client.create("people")
+            people = raw.with_model(Person)
+            await people.insert(Person(full_name="fox"))
+            assert len(await people.search("fox", field="full_name").to_list()) == 1
+            await raw.insert({"full_name": "fox"})
+            with pytest.raises(psdb.InvalidArgument, match="does not see documents"):
+                await people.search("fox", field="full_name").to_list()
+
+    asyncio.run(search())

@@ -17,11 +17,10 @@ from ._lambdas import (
     translate,
     translate_patch,
     translate_step,
-    unstored,
 )
 from ._lambdas.parameters import sent_parameters
 from ._model_checks import check_patch_alone, converted_document, traits
-from ._names import ANY_VALUE, may_be_elsewhere, stored_path, unseen_values, with_stored_names
+from ._names import ANY_VALUE, stored_path, unseen_values, with_stored_names
 from ._native import known_text, path_names, path_texts, stored
 from ._values import own_time_text
 
@@ -251,19 +250,6 @@ def ranked(
         return query(model, filter, parameters, None, False, skip, limit, select, strict), None
     scored = selection("lambda d: d" if select is None else select, model, parameters, "result")[0]
     return query(model, filter, parameters, None, False, skip, limit, None, strict), scored
-
-
-def searched(spec: tuple[Any, ...], field: object, model: type | None) -> tuple[Any, ...]:
-    """The query of a search in a field. It raises for a document that has the field elsewhere."""
-    if not isinstance(field, str) or is_lambda(field) or not model:
-        return spec
-    if not may_be_elsewhere(model, path_names(stored_path(model, field, False))):
-        return spec
-    given = spec[0] or ("lambda d: True", None)
-    text, values = given if isinstance(given, tuple) else given.step()[0]
-    head, body = text.split(":", 1)
-    test = unstored(field, model, head.split()[-1])
-    return ((f"{head}: not ({test}) and ({body}\n)", values), *spec[1:])
 
 
 def change(

@@ -27,7 +27,6 @@ from ._arguments import (
     moment,
     query,
     ranked,
-    searched,
     several,
 )
 from ._arrow_files import parquet_copies
@@ -510,10 +509,8 @@ class Database(Generic[T]):
         model = self._model
         spec, scored = ranked(model, filter, parameters, skip, limit, select, with_score, strict)
         key = None if field is None else index_fields((field,), model)[0]
-        call = self._documents.search(
-            searched(spec, field, model), scored, words, key, language, any_word
-        )
-        return self._ranking(call, select, with_score)
+        call = self._documents.search(spec, scored, words, key, language, any_word)
+        return self._ranking(call, field, select, with_score)
 
     @overload
     def nearest(
@@ -588,10 +585,8 @@ class Database(Generic[T]):
         spec, scored = ranked(model, filter, parameters, skip, limit, select, with_score, strict)
         [key] = index_fields((field,), model)
         numbers = plain(vector) if is_array(type(vector)) else vector
-        call = self._documents.nearest(
-            searched(spec, field, model), scored, key, numbers, metric, candidates
-        )
-        return self._ranking(call, select, with_score)
+        call = self._documents.nearest(spec, scored, key, numbers, metric, candidates)
+        return self._ranking(call, field, select, with_score)
 
     def page(
         self,
@@ -923,14 +918,19 @@ class Database(Generic[T]):
         other = Database(self._run, client, self.name, self._model)
         if self._writes and other._writes:
             other._writes.indexes = self._writes.indexes
+            other._writes.searchable = self._writes.searchable
         return other
 
     def _one(self, document: object) -> T | None:
         return None if document is None else self._read(document)
 
-    def _ranking(self, call: _native.Call, select: object, with_score: bool) -> Results[Any]:
+    def _ranking(
+        self, call: _native.Call, field: object, select: object, with_score: bool
+    ) -> Results[Any]:
         read = same if select else self._read
-        return Results(self._run, call, (lambda it: (read(it[0]), it[1])) if with_score else read)
+        decode = (lambda it: (read(it[0]), it[1])) if with_score else read
+        check = self._writes.check_searched(field) if self._writes else None
+        return Results(self._run, call, decode, check)
 
     def _written(self, document: object) -> T | None:
         try:

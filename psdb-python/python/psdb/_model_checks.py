@@ -145,7 +145,7 @@ def check_stored_at(model: type, document: Fields, names: list[str]) -> None:
         value = value.get(name) if isinstance(value, dict) else None
     if value is not None and value not in unseen_values(model, names):
         raise InvalidArgument(
-            f"an index on {'.'.join(names)!r} does not see documents such as {document['_id']!r}, "
+            f"an index or a search on {'.'.join(names)!r} does not see documents such as {document['_id']!r}, "
             f"for which {model.__name__} reads it from another field; first store them in the "
             "present form with replace(id, get(id))"
         )

@@ -91,6 +91,8 @@ class ModelWrites:
         self._model = model
         #: The fields of the unique indexes that were looked up.
         self.indexes: dict[str, list[str]] = {}
+        #: The paths that are known to have a search index.
+        self.searchable: set[str] = set()
         self._documents = _native.Documents(client, name)
 
     @_explaining_guards
@@ -230,6 +232,18 @@ class ModelWrites:
                         checks.check_stored_at(self._model, row, names)
                     rest = rest or more
                     call = more and rest.fetch()
+
+    def check_searched(self, key: object) -> Steps[None]:
+        """As `check_indexed`, for a search. One with an index was checked when that was created."""
+        if not isinstance(key, str) or is_lambda(key):
+            return
+        path = stored_path(self._model, key, warns=False)
+        if path in self.searchable or not may_be_elsewhere(self._model, path_names(path)):
+            return
+        indexes = yield _native.Databases(self._client.for_preview()).indexes(self._name)
+        self.searchable.update(it["fields"][0] for it in indexes if it["kind"] != "value")
+        if path not in self.searchable:
+            yield from self.check_indexed([key])
 
     def get_by(self, index: str, value: object) -> Steps[Any]:
         """Returns the document with this value of a unique index, or `None`."""

@@ -131,7 +131,7 @@ class Pipeline(Generic[T]):
         name = name or (PurePath(other._name).name.split(".")[0] if other._files else other._name)
         longer = self._with(other)
         if isinstance(other._model, type):
-            if tests := [it for path in fields if (it := unstored(path, other._model, "d"))]:
+            if tests := [it for path in fields if (it := unstored(path, other._model))]:
                 check = (("filter", (f"lambda d: {' or '.join(tests)}", None)),)
                 longer = longer._keeping("let", other._name, check, f"unstored_{len(self._steps)}")
             fields = [stored_path(other._model, it) for it in fields]

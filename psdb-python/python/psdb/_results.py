@@ -11,9 +11,9 @@ from typing import Any, Generic, Self, TypeVar
 from ._errors import Closed
 from ._frames import arrow_table, polars_frame
 from ._native import Call, Rows
-from ._runner import Runner, need_async, need_blocking, wait
+from ._runner import Runner, Steps, need_async, need_blocking, run_steps, same, wait
 from ._table import ROWS, table
-from ._warnings import Skipped, warn_of_fields, warn_of_skipped
+from ._warnings import Skipped, check_read, warn_of_fields, warn_of_skipped
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -26,10 +26,14 @@ class Results(Generic[T]):
     object is dropped.
     """
 
-    __slots__ = ("_first", "_is_fetching", "_read", "_ready", "_rest", "_run", "_skipped")
+    __slots__ = ("_check", "_first", "_is_fetching", "_read", "_ready", "_rest", "_run", "_skipped")
 
-    def __init__(self, run: Runner, first: Call, read: Callable[[Any], T]) -> None:
+    def __init__(
+        self, run: Runner, first: Call, read: Callable[[Any], T], check: Steps[None] | None = None
+    ) -> None:
         self._run = run
+        #: The requests that precede the first one, and may refuse the query.
+        self._check = check
         self._read = read
         self._first: Call | None = first
         self._rest: Rows | None = None
@@ -37,6 +41,8 @@ class Results(Generic[T]):
         self._skipped: Skipped = None
         self._is_fetching = False
         if run is wait:
+            if check:
+                run_steps(run, check, same)
             self._take(first.wait())
 
     @property
@@ -89,7 +95,7 @@ class Results(Generic[T]):
             run = need_async(self._run, "next(...)")
             if (call := self._next_call()) is None:
                 raise StopAsyncIteration
-            await run(call, self._take)
+            await self._fetch(run, call)
         return self._read(self._ready.popleft())
 
     def __enter__(self) -> Self:
@@ -119,8 +125,15 @@ class Results(Generic[T]):
         self._is_fetching = call is not None
         return call
 
+    async def _fetch(self, run: Any, call: Call) -> None:
+        if self._check:
+            checked: Any = run_steps(run, self._check, same)
+            self._check = await checked
+        await run(call, self._take)
+
     def _take(self, reply: tuple[list[Any], Any, Skipped, list[str]]) -> None:
         rows, more, self._skipped, notes = reply
+        check_read(self._skipped)
         self._ready.extend(rows)
         self._is_fetching = False
         if self._first:
@@ -139,7 +152,7 @@ class Results(Generic[T]):
 
     async def _finish_later(self, run: Any, decode: Callable[[list[Any]], R]) -> R:
         while call := self._next_call():
-            await run(call, self._take)
+            await self._fetch(run, call)
         return self._emptied(decode)
 
     def _emptied(self, decode: Callable[[list[Any]], R]) -> R:

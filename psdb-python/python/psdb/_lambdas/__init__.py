@@ -167,20 +167,20 @@ def read_path(
     return text.bound((), taken), text.result
 
 
-def unstored(path: str, model: Argument, document: str) -> str | None:
+def unstored(path: str, model: Argument) -> str | None:
     """A condition that is false, or raises if a model reads a value where nothing is stored.
 
-    It is for joins and searches, which take a stored path. `None` if the model reads only that.
+    It is for a join, which takes a stored path. `None` if the model reads only that.
     """
     model = model_of(argument_shape(model))
     names = path_names(stored_path(model, path, warns=False))
     if not model or not (may_be_elsewhere(model, names) or unseen_values(model, names)):
         return None
-    own = document
+    own = "d"
     for at, name in enumerate(names):
         own = f"({own} or {{}}).get({name!r})" if at else f"{own}.get({name!r})"
     read = _path_text((path,), False, model, "value")
-    is_read = "True" if read.parameters else f"({read.text})({document}) is not None"
+    is_read = "True" if read.parameters else f"({read.text})(d) is not None"
     return f"{own} is None and {is_read} and {{}}[{UNREAD + '.'.join(names)!r}]"
 
 

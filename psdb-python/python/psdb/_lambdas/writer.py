@@ -570,8 +570,11 @@ class Writer(FieldReader):
         read, kept = self._term(path).text, self._stored_path(path).text
         if read == kept or not isinstance(path, ast.Attribute):
             return test
-        unread = f"{{}}[{UNREAD + path.attr!r}]"
-        return Term(f"(({read} == {kept} or {unread}) and {test.text})", test.shape)
+        owner = self._term(path.value, is_owner=True)
+        field = field_of(owner.shape, path.attr, by_attribute=True)
+        name = field.stored_name if field else path.attr
+        is_kept = f"({name!r} in {owner.text} or not {read})"
+        return Term(f"(({is_kept} or {{}}[{UNREAD + name!r}]) and {test.text})", test.shape)
 
     def _stored_path(self, node: ast.expr) -> Term:
         """Reads a path as a search index on it does."""
