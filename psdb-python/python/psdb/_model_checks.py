@@ -145,9 +145,9 @@ def check_stored_at(model: type, document: Fields, names: list[str]) -> None:
         value = value.get(name) if isinstance(value, dict) else None
     if value is not None and value not in unseen_values(model, names):
         raise InvalidArgument(
-            f"an index or a search on {'.'.join(names)!r} does not see documents such as {document['_id']!r}, "
-            f"for which {model.__name__} reads it from another field; first store them in the "
-            "present form with replace(id, get(id))"
+            f"an index or a search on {'.'.join(names)!r} does not see documents such as "
+            f"{document['_id']!r}, for which {model.__name__} reads it from another field; first "
+            "store them in the present form with replace(id, get(id))"
         )
 
 
