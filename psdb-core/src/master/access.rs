@@ -71,8 +71,8 @@ impl Followers {
         let mut known = self.known.lock();
         for node in nodes {
             if known.get(&node).is_none_or(|follower| follower.at < at) {
-                let warnings = Vec::new();
-                known.insert(node, Follower { version: 0, has_asked: false, warnings, at });
+                let has_asked = known.get(&node).is_some_and(|follower| follower.has_asked);
+                known.insert(node, Follower { version: 0, has_asked, warnings: Vec::new(), at });
             }
         }
     }
