@@ -225,7 +225,7 @@ def query(
     known = type(filter) is FunctionType and not taken and known_text(filter, model, "condition")
     return (
         None if filter is None else known or condition(filter, model, taken),
-        None if sort is None else value(sort, model, taken, "index order")[0],
+        None if sort is None else value(sort, model, taken, "order")[0],
         descending,
         skip,
         limit,

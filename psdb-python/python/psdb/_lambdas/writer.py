@@ -74,18 +74,9 @@ from .terms import (
 )
 
 #: What becomes of the result: it is used as it is, it goes to the caller with times as they are
-#: spelled, only its truth counts, it sets fields, results are sorted by it, or an index has it. In
-#: "index order" a path has no default, as in an index. An index compares the texts of times.
-Purpose = Literal[
-    "value",
-    "result",
-    "condition",
-    "rule",
-    "patch",
-    "order",
-    "index order",
-    "index",
-]
+#: spelled, only its truth counts, it sets fields, results are sorted by it, or an index has it. A
+#: rule reads only stored names, and an index compares the texts of times.
+Purpose = Literal["value", "result", "condition", "rule", "patch", "order", "index"]
 
 _SYMBOLS: dict[type, str] = {
     **{ast.Add: "+", ast.Sub: "-", ast.Mult: "*", ast.Div: "/", ast.FloorDiv: "//", ast.Mod: "%"},
@@ -844,8 +835,7 @@ def _is_path(node: ast.expr) -> bool:
 def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
     """The draft of a lambda with this body, and what a further step knows of its result."""
     result = as_row(body.shape)
-    is_order = purpose in ("order", "index order")
-    if body.shape.is_spelled and body.shape.kind is Real.TIME and is_order:
+    if body.shape.is_spelled and body.shape.kind is Real.TIME and purpose == "order":
         body = live(body, keeps_none=True)  # An index on the field serves this form.
     # A time or a set that is the whole result is a key or a condition, and is not stored.
     elif body.shape.is_spelled or body.shape.kind not in (*MOMENTS, set):
