@@ -347,10 +347,10 @@ fn promises_hold_under_random_faults() {
 
 /// In 641 a log fails while nothing waits for it. In 837 all other replicas of a shard are replaced
 /// while one is down. In 520 a page flips before its first checkpoint. In 951 the checkpoint of a
-/// scrub fails in an idle group.
+/// scrub fails in an idle group. In 981 a page flips at the place that a compaction has left.
 #[test]
 fn seeds_that_found_faults_pass() {
-    simulate([225, 520, 641, 837, 951], mixed_workload);
+    simulate([225, 520, 641, 837, 951, 981], mixed_workload);
 }
 
 /// Two runs of a seed are equal in every message, and different seeds have different runs.

@@ -250,9 +250,11 @@ impl Repairer {
 
     /// Lets the next scrub see the pages that were written ahead, and belong to no checkpoint yet.
     /// Returns whether it will.
+    ///
+    /// The same holds after a compaction has moved images: the scrub reads them at their new
+    /// places, but until a checkpoint a start needs the old ones.
     async fn include_new_pages(&self) -> bool {
-        self.applier.entries_since_checkpoint() == 0
-            || (!self.applier.is_disk_full() && self.checkpoint(1).await)
+        self.applier.is_checkpointed() || (!self.applier.is_disk_full() && self.checkpoint(1).await)
     }
 
     /// Takes checkpoints. Returns whether that has worked.

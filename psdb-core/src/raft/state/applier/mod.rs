@@ -130,6 +130,7 @@ struct ReplicaNumbers {
     /// A [`CompactionNeed`].
     compaction_need: AtomicU8,
     unwritten_pages: AtomicUsize,
+    has_changed_pages: AtomicBool,
     page_use: SharedUse,
     space_use: SharedUse,
     pages_read: AtomicU64,
@@ -162,6 +163,7 @@ impl ReplicaNumbers {
     fn update(&self, replica: &mut ReplicaState) {
         self.compaction_need.store(replica.compaction_need() as u8, Ordering::Relaxed);
         self.unwritten_pages.store(replica.trees().unwritten_pages(), Ordering::Relaxed);
+        self.has_changed_pages.store(replica.trees().changed_pages() > 0, Ordering::Relaxed);
         self.page_use.set(replica.trees().page_use());
         self.space_use.set(replica.trees().space_use());
         self.level.store(replica.level(), Ordering::Relaxed);
@@ -383,6 +385,12 @@ impl Applier {
     /// Returns the free disk space.
     pub(crate) fn room(&self) -> DiskRoom {
         self.0.log.room()
+    }
+
+    /// Returns whether the last checkpoint has all entries, and all pages at their present places.
+    pub(crate) fn is_checkpointed(&self) -> bool {
+        self.entries_since_checkpoint() == 0
+            && !self.0.numbers.has_changed_pages.load(Ordering::Relaxed)
     }
 
     /// Counts the pages of the page file, without a lock.
