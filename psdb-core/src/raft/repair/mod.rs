@@ -251,8 +251,8 @@ impl Repairer {
     /// Lets the next scrub see the pages that were written ahead, and belong to no checkpoint yet.
     /// Returns whether it will.
     ///
-    /// The same holds after a compaction has moved images: the scrub reads them at their new
-    /// places, but until a checkpoint a start needs the old ones.
+    /// Pages that a compaction has moved need a checkpoint too. Until then the scrub reads their
+    /// new places, but a restart would read the old ones.
     async fn include_new_pages(&self) -> bool {
         self.applier.is_checkpointed() || (!self.applier.is_disk_full() && self.checkpoint(1).await)
     }
