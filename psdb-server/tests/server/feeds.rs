@@ -291,21 +291,18 @@ async fn a_waiting_rust_client_is_not_audited_and_gets_no_write_after_a_revocati
 
     let metrics = node.open_metrics().await;
     let messages = async || sum(&scrape(&metrics).await, "psdb_messages_received_total", "shard");
-    let lines = || node.served.process.errors().matches("user=\"user1\"").count();
-    let new_lines = async || {
-        let (messages_before, lines_before) = (messages().await, lines());
-        eventually("both shards are asked again", TIMEOUT, || async {
-            (messages().await >= messages_before + 4.0).then_some(()).ok_or("not yet")
-        })
-        .await;
-        lines() - lines_before
-    };
+    // The snapshot of the start is released in the background. Those lines name no database.
+    let is_read = |line: &&str| line.contains("user=\"user1\"") && line.contains("'films', shard");
+    let reads = || node.served.process.errors().lines().filter(is_read).count();
+    let (messages_before, reads_before) = (messages().await, reads());
+    assert!(reads_before >= 2, "the start is audited on each shard");
     let revoke = async {
-        // A slow client may send other requests in one round. Audited polls would show in each.
-        eventually("a round of polls has no line", TIMEOUT, || async {
-            (new_lines().await == 0).then_some(()).ok_or("it has some")
+        // Two releases, and two polls of each shard. So a poll has ended.
+        eventually("both shards are asked again", TIMEOUT, || async {
+            (messages().await >= messages_before + 6.0).then_some(()).ok_or("not yet")
         })
         .await;
+        assert_eq!(reads(), reads_before);
         node.allow(READER, "read:films", false).await;
         node.insert(json!({"secret": true})).await;
     };
