@@ -34,6 +34,8 @@ bugs! {
     LogCut: "log-cut",
     /// A damaged page is used.
     ChecksumIgnored: "checksum-ignored",
+    /// The scrub takes no checkpoint for pages that a compaction has moved.
+    ScrubMissesMoves: "scrub-misses-moves",
     /// A write that is sent again is applied again.
     RetryAppliedTwice: "retry-applied-twice",
     /// The name of a new log file is not durable.

@@ -69,7 +69,7 @@ use crate::raft::engine::{LogId, Membership, SnapshotMeta};
 use crate::raft::log::store::LogStore;
 use crate::storage::store::PageUse;
 use crate::storage::{self, DiskRoom, FileRoom, StorageError, Store};
-use crate::types::{Error, Feature, LogIndex, Timestamp};
+use crate::types::{Error, Feature, LogIndex, PlantedBug, Timestamp, is_planted};
 
 /// After this many changes in a row that read no page, the next change probably reads none.
 const CHANGES_WITHOUT_READS: u32 = 64;
@@ -389,8 +389,9 @@ impl Applier {
 
     /// Returns whether the last checkpoint has all entries, and all pages at their present places.
     pub(crate) fn is_checkpointed(&self) -> bool {
+        let has_changed_pages = self.0.numbers.has_changed_pages.load(Ordering::Relaxed);
         self.entries_since_checkpoint() == 0
-            && !self.0.numbers.has_changed_pages.load(Ordering::Relaxed)
+            && (!has_changed_pages || is_planted(PlantedBug::ScrubMissesMoves))
     }
 
     /// Counts the pages of the page file, without a lock.
