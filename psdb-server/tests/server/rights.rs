@@ -831,3 +831,29 @@ async fn a_stream_ends_when_its_user_loses_the_right() {
     };
     assert_eq!(end.code(), tonic::Code::PermissionDenied, "{end}");
 }
+
+#[tokio::test]
+async fn a_writer_opens_a_database_that_lacks_nothing_and_creates_nothing() {
+    let served = Served::start().await;
+    let connect = async |user: usize| {
+        let connector = psdb::Connector::new(&served.address).token(&served.tokens[user]);
+        connector.connect().await.expect("the token is valid")
+    };
+    let (nobody, writer, admin) = (connect(0).await, connect(2).await, connect(3).await);
+    let open = |client: &psdb::Client| client.open_or_create("films").index("year").unique("title");
+    let code = async |create: psdb::client::CreateDatabase| create.await.err().map(|it| it.code());
+    let denied = Some(Code::PermissionDenied);
+
+    assert_eq!(code(open(&writer)).await, denied, "it does not exist");
+    let films = open(&admin).await.expect("it may create it");
+    films.create_index("plot").text("english").await.expect("it may");
+    let partial = films.create_index("code").unique().only_if("lambda d: 'code' in d");
+    partial.await.expect("it may");
+
+    assert_eq!(code(open(&writer)).await, None);
+    assert_eq!(code(open(&writer).index("title")).await, None);
+    assert_eq!(code(open(&nobody)).await, denied);
+    assert_eq!(code(open(&writer).index("plot")).await, denied, "it has only a text index");
+    assert_eq!(code(open(&writer).unique("year")).await, denied, "its index is not unique");
+    assert_eq!(code(open(&writer).unique("code")).await, denied, "it has a condition");
+}

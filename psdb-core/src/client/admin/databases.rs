@@ -92,6 +92,13 @@ impl CreateDatabase {
         let indexes = self.indexes.clone();
         match self.create().await {
             Err(Error::DatabaseExists { .. }) => {}
+            Err(denied @ Error::PermissionDenied { .. }) => {
+                return match lacks_nothing(&database, &indexes).await {
+                    Ok(true) => Ok(database),
+                    Err(error) if error.is_unavailable() => Err(error),
+                    _ => Err(denied),
+                };
+            }
             created => return created,
         }
         for (fields, is_unique) in indexes {
@@ -130,6 +137,25 @@ impl CreateDatabase {
     }
 }
 
+/// Whether the database has these indexes, and the unique ones hold for all documents.
+async fn lacks_nothing(database: &Database, indexes: &[(Vec<String>, bool)]) -> Result<bool> {
+    let (router, unique) = (database.router(), database.constraints().await?.unique);
+    let route = router.fetch_route(database.name(), router.deadline(database.timeout())).await?;
+    let orders = |it: &&Definition| it.is_listed() && !matches!(it, Definition::Search { .. });
+    for (fields, is_unique) in indexes {
+        let fields = Definition::new(None, fields)?.shown_fields();
+        let is_there = if *is_unique {
+            unique.iter().any(|it| it.fields == fields && it.is_ready && it.condition.is_none())
+        } else {
+            route.info.indexes.iter().filter(orders).any(|it| it.shown_fields() == fields)
+        };
+        if !is_there {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 impl IntoFuture for CreateDatabase {
     type Output = Result<Database>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
@@ -158,7 +184,8 @@ impl Client {
     }
 
     /// Returns the database of this name, and creates it first if there is none. An index that it
-    /// lacks is created too. Its other settings stay as they are.
+    /// lacks is created too. Its other settings stay as they are. Only creating needs the permission
+    /// `admin`.
     ///
     /// # Errors
     ///
