@@ -11,7 +11,7 @@ use std::time::Duration;
 use psdb::client::BackupProgress;
 use psdb::cluster::{FailedCheck, PruneBackups, VerifiedBackup, VerifyBackup};
 use psdb::env::Env;
-use psdb::{Cluster, Result};
+use psdb::{Cluster, Error, Result};
 use tokio::sync::watch;
 
 use super::{Done, Runner};
@@ -138,7 +138,12 @@ impl Runner {
         if let Some(shards) = shards {
             restore = restore.shards(shards);
         }
-        let done = show(&mut self.output, "restored", progress, restore.into_future()).await?;
+        let mut done = show(&mut self.output, "restored", progress, restore.into_future()).await;
+        if let Err(Failure::Database { error: Error::DatabaseExists { .. }, hint, .. }) = &mut done
+        {
+            *hint = Some("a restore replaces nothing: delete it first, or restore elsewhere");
+        }
+        let done = done?;
 
         for (name, shards) in &done.with_fewer_shards {
             self.output.note(&format!(

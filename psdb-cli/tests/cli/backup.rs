@@ -72,6 +72,7 @@ fn a_backup_is_verified_and_restored() {
 
     let exists = embedded(&restored, &["restore", saved_text]);
     assert_eq!(exists.code, 4, "{}", exists.out);
+    assert!(exists.out.contains("a restore replaces nothing: delete it first"), "{}", exists.out);
     let missing = embedded(&restored, &["restore", saved_text, "number=9"]);
     assert_eq!(missing.code, 2, "{}", missing.out);
     let foreign = embedded(&data, &["backup", data.to_str().expect("text")]);
