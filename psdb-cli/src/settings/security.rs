@@ -118,7 +118,15 @@ impl Security {
         }
 
         if let Some(file) = &self.token_file {
-            return Ok(connector.token(&first_line(file)?.0));
+            let Hidden(token) = first_line(file)?;
+            if token.starts_with('{') {
+                return Err(Failure::usage(format!(
+                    "{} has JSON, but needs only the token; 'psdb -o simple user token create' \
+                     prints that",
+                    file.display()
+                )));
+            }
+            return Ok(connector.token(&token));
         }
         if let Some(token) = &self.token {
             return Ok(connector.token(&token.0));
@@ -176,6 +184,15 @@ mod tests {
     //! Proves that a user or a token of one place is not mixed with those of another.
 
     use super::{Config, Hidden, Security, SecurityArguments};
+
+    #[tokio::test]
+    async fn a_token_file_with_a_whole_answer_is_refused_without_showing_it() {
+        let file = tempfile::NamedTempFile::new().expect("a file for the test");
+        std::fs::write(&file, r#"{"ok":true,"token":"psdb_secret"}"#).expect("it writes");
+        let security = Security { token_file: Some(file.path().into()), ..Security::default() };
+        let refusal = security.connector("127.0.0.1:1").await.err().expect("it is JSON").message();
+        assert!(refusal.contains("-o simple") && !refusal.contains("psdb_secret"), "{refusal}");
+    }
 
     #[test]
     fn the_first_place_that_names_a_user_wins() {
