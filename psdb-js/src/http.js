@@ -4,6 +4,9 @@
 
 /** @typedef {import("./index.js").PsdbError} Declared */
 
+/** The codes with which Node.js refuses the certificate of a server. */
+const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY_LEAF_SIGNATURE/;
+
 /** @implements {Declared} */
 export class PsdbError extends Error {
   /**
@@ -34,8 +37,13 @@ export class PsdbError extends Error {
  */
 export async function send(url, request) {
   const response = await fetch(url, request).catch((error) => {
-    const message = "PSDB does not answer. Check that it is running.";
-    throw new PsdbError({ message, retryable: true, cause: error.cause ?? error });
+    const cause = error.cause ?? error;
+    // Another node may have a good certificate, so this is retried too.
+    const message = BAD_CERTIFICATE.test(cause.code)
+      ? `The certificate of PSDB is not trusted: ${cause.message}. Name the cluster's ca.pem in ` +
+        "NODE_EXTRA_CA_CERTS, and use an address that the certificate has."
+      : "PSDB does not answer. Check that it is running.";
+    throw new PsdbError({ message, retryable: true, cause });
   });
   if (response.ok) return response;
 
