@@ -38,11 +38,16 @@ export class PsdbError extends Error {
 export async function send(url, request) {
   const response = await fetch(url, request).catch((error) => {
     const cause = error.cause ?? error;
-    // Another node may have a good certificate, so this is retried too.
-    const message = BAD_CERTIFICATE.test(cause.code)
-      ? `The certificate of PSDB is not trusted: ${cause.message}. Name the cluster's ca.pem in ` +
-        "NODE_EXTRA_CA_CERTS, and use an address that the certificate has."
-      : "PSDB does not answer. Check that it is running.";
+    if (BAD_CERTIFICATE.test(cause.code)) {
+      const message =
+        `The certificate of PSDB is not trusted: ${cause.message}. Name the cluster's ca.pem in ` +
+        "NODE_EXTRA_CA_CERTS, and use an address that the certificate has.";
+      // Another node may have a newer one.
+      const retryable = cause.code === "CERT_HAS_EXPIRED";
+      const code = "UNAUTHENTICATED";
+      throw new PsdbError({ message, code, outcome: "not_applied", retryable, cause });
+    }
+    const message = "PSDB does not answer. Check that it is running.";
     throw new PsdbError({ message, retryable: true, cause });
   });
   if (response.ok) return response;

@@ -99,8 +99,9 @@ test("as it stands, the proxy has TLS on both sides and serves only users", asyn
   const session = await request({ ...proxy, token: JSON.parse(login).token }, "GET", "session");
   assert.equal(JSON.parse(session).user, "admin");
 
-  const untrusting = connect(proxy.origin, { timeoutMillis: 300 }).database("films");
-  await assert.rejects(untrusting.get("a"), /not trusted.*NODE_EXTRA_CA_CERTS/);
+  const untrusting = connect(proxy.origin).database("films");
+  const refusal = { message: /NODE_EXTRA_CA_CERTS/, outcome: "not_applied", retryable: false };
+  await assert.rejects(untrusting.insert({}), refusal);
 });
 
 test("a node on loopback without users refuses the proxy's callers from other machines", async () => {
