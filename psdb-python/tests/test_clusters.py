@@ -4,6 +4,7 @@ import asyncio
 import random
 
 import psdb
+import pydantic
 import pytest
 from conftest import until
 from psdb import aio
@@ -92,6 +93,28 @@ def test_users_and_tokens(secured):
         db.users.delete("eve")
     with pytest.raises(psdb.Unauthenticated):
         secured(user="admin", password="wrong")
+
+
+def test_a_writer_opens_a_database_that_has_what_its_model_needs(secured):
+    class Member(pydantic.BaseModel, populate_by_name=True):
+        mail_address: str = pydantic.Field(alias="mailAddress")
+        seat: int = 1
+        room: int = 1
+
+    def members(client, *unique):
+        return client.create("members", model=Member, unique=unique, exist_ok=True)
+
+    with secured() as db:
+        members(db, "mail_address", "seat")
+        db.users.create("ida", "battery staple", "write:members")
+        with secured(user="ida", password="battery staple") as ida:
+            members(ida, "mail_address", "seat").insert(Member(mail_address="a"))
+            with pytest.raises(psdb.PermissionDenied):
+                members(ida, "room")
+            db["members"].drop_rule("store mail_address as mailAddress")
+            with pytest.raises(psdb.PermissionDenied):
+                members(ida, "mail_address")
+        db.users.delete("ida")
 
 
 def test_a_feed_ends_when_its_right_is_revoked(secured):

@@ -8,6 +8,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 from . import _native
 from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, index_name, several
 from ._database import Database
+from ._errors import PermissionDenied
 from ._files import ImportOptions, import_options
 from ._keys import native_key
 from ._lock import Lock
@@ -85,11 +86,18 @@ class Client(Scope):
 
         def steps() -> Steps[None]:
             yield call
-            unkeyed = database._with(self._client.for_preview())
+            client = self._client.for_preview()
+            unkeyed = database._with(client)
             for key, named in keys:
                 if named:
-                    yield from unkeyed._create_index(several(key), None, True)
-                elif unkeyed._writes:
+                    try:
+                        yield from unkeyed._create_index(several(key), None, True)
+                        continue
+                    except PermissionDenied:
+                        # This succeeds if the index is there.
+                        wanted = [index_fields(key, model, True)]
+                        yield _native.Databases(client).create(name, [], wanted, None, False, True)
+                if unkeyed._writes:
                     yield from unkeyed._writes.prepare_index(several(key))
 
         return run_steps(self._run, steps(), lambda _: database)

@@ -231,7 +231,11 @@ class ModelWrites:
         definitions = _native.Databases(self._client.for_preview())
         for names in filter(None, (indexed_names(key, self._model) for key in keys)):
             for path, spare in spare_names(self._model, names):
-                yield definitions.set_rule(self._name, *_spelling_rule(path, spare))
+                name, rule = _spelling_rule(path, spare)
+                # Setting it again would need the permission `admin`.
+                known = (yield definitions.constraints(self._name))["rules"]
+                if {"name": name, "rule": rule[0], "ready": True} not in known:
+                    yield definitions.set_rule(self._name, name, rule)
 
     def check_indexed(self, keys: Iterable[object]) -> Steps[None]:
         """Refuses an index that would miss a value which the model reads from another field."""
