@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import uuid
+from collections import OrderedDict
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated, Any, NotRequired, TypedDict
 
@@ -13,6 +15,7 @@ import psdb
 import psdb.aio
 import pydantic
 import pytest
+import typing_extensions
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, field_validator, model_validator
 from pydantic.alias_generators import to_camel
 
@@ -946,3 +949,99 @@ def test_a_search_of_asyncio_is_checked_too():
                 await people.search("fox", field="full_name").to_list()
 
     asyncio.run(search())
+
+
+@dataclass
+class Flags:
+    is_admin: bool = False
+
+
+class Notes(typing_extensions.TypedDict, total=False):
+    last_seen: int
+    all_flags: list[Flags]
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+@pytest.mark.parametrize("extra", ["ignore", "allow", "forbid"])
+def test_plain_classes_keep_their_values_inside_a_model_with_aliases(raw, by_name, extra):
+    class User(BaseModel, alias_generator=to_camel, populate_by_name=by_name, extra=extra):
+        flags: Flags | None
+        notes: dict[str, Notes]
+
+    class Team(BaseModel):
+        lead: User
+
+    notes = {"a": {"lastSeen": 3, "allFlags": [{"isAdmin": True}]}}
+    given = {"flags": {"isAdmin": True}, "notes": notes}
+    user, users = User.model_validate(given), raw.with_model(User)
+    ids = [users.insert(user), users.insert(given), raw.insert(given)]
+    assert [users.get(id) for id in ids] == [user] * 3
+    assert users.count(lambda u: u.flags.is_admin and u.flags == user.flags) == 3
+    assert users.count(lambda u: u.notes["a"]["last_seen"] == 3) == 3
+    assert users.count(lambda u: u.notes["a"].get("all_flags")[0].is_admin) == 3
+
+    users.update(ids[0], {"flags": None})
+    users.update(ids[0], {"flags": Flags(True)})
+    assert users.get(ids[0]) == user
+    teams = raw.with_model(Team)
+    assert teams.get(teams.insert(Team(lead=user))).lead == user
+
+
+class Flat(BaseModel, alias_generator=to_camel, populate_by_name=True):
+    zip_code: int
+    floor: int
+
+
+@dataclass
+class Plot:
+    zip_code: int
+
+
+class Renamed(BaseModel):
+    zip_code: int = Field(validation_alias=AliasChoices("zipCode", "zip_code"))
+
+
+@pytest.mark.parametrize(
+    ("annotation", "key", "wrap"),
+    [
+        (Home | Flat, lambda r: r.at.zip_code, None),
+        (Home | Flat, lambda r: r.at.zip_code + 1, None),
+        (Plot, "at.zip_code", None),
+        (Plot, "at", None),
+        (Renamed, "at", None),
+        (dict[str, Home], "at.k.zip_code", "k"),
+    ],
+)
+def test_no_nested_spelling_passes_a_unique_index(raw, annotation, key, wrap):
+    config = pydantic.ConfigDict(alias_generator=to_camel, populate_by_name=True)
+    model = pydantic.create_model("Owner", __config__=config, at=(annotation, ...))
+    raw.with_model(model).create_index(key, unique=True)
+    for name in ["zipCode", "zip_code"] * 2:
+        with contextlib.suppress(psdb.AlreadyExists, psdb.FailedPrecondition):
+            raw.insert({"at": {wrap: {name: 7}} if wrap else {name: 7}})
+    assert raw.count() == 1
+
+
+def test_a_unique_index_refuses_an_alias_that_is_never_stored(raw):
+    with pytest.raises(psdb.InvalidValue, match="stores that field as 'zip_code'"):
+        raw.with_model(Renamed).create_index("zipCode", unique=True)
+
+
+@pytest.mark.parametrize(
+    "alias", ["N", AliasChoices("N", "M"), AliasChoices(AliasPath("p", 0), "N")]
+)
+@pytest.mark.parametrize("wrap", [lambda it: it, lambda it: [it], lambda it: {"k": it}])
+def test_a_plain_dataclass_with_an_alias_of_its_own_keeps_its_value(raw, alias, wrap):
+    count = make_dataclass("Count", [("n", Annotated[int, Field(validation_alias=alias)], 0)])
+    value = wrap(count(7))
+    annotation = {count: count, list: list[count], dict: OrderedDict[str, count]}[type(value)]
+    model = pydantic.create_model("Outer", inner=(annotation, ...))
+    outers = raw.with_model(model)
+    assert outers.get(outers.insert(model(inner=value))).inner == value
+
+
+def test_a_plain_dataclass_that_is_read_only_from_a_path_is_refused(raw):
+    only_path = Annotated[int, Field(validation_alias=AliasPath("p", 0))]
+    inner = make_dataclass("Count", [("n", only_path, 0)])
+    with pytest.raises(psdb.InvalidValue, match="'n' of Count has only an AliasPath"):
+        raw.with_model(pydantic.create_model("Outer", inner=(inner, ...)))

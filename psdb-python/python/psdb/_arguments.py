@@ -21,7 +21,7 @@ from ._lambdas import (
 )
 from ._lambdas.parameters import sent_parameters
 from ._model_checks import check_patch_alone, converted_document, traits
-from ._names import ANY_VALUE, stored_path, unseen_values, with_stored_names
+from ._names import ANY_VALUE, stored_instead, stored_path, unseen_values, with_stored_names
 from ._native import known_text, path_names, path_texts, stored
 from ._values import own_time_text
 
@@ -145,6 +145,11 @@ def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
         text, values = translate(key, model, (), "index", lasting=True)
         return keeping_defaults(text) if unique else text, values
 
+    if unique and (meant := stored_instead(model, path_names(stored_path(model, key, False)))):
+        raise InvalidValue(
+            f"a unique index on {key!r} would hold for no object of the model, which stores that "
+            f"field as {meant!r}; use that name"
+        )
     path = stored_path(model, key)
     unseen = [] if model is None else unseen_values(model, path_names(path))
     if unique and unseen:

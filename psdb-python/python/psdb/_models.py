@@ -57,8 +57,10 @@ class Field(NamedTuple):
     default: Any = NO_DEFAULT
     #: Where it is read from, in that order, if its aliases name more than the stored name.
     places: tuple[Place, ...] = ()
-    #: Its name in Python, if it is read from there after all other places.
+    #: A name that is read after all other places: that in Python, or the alias of a plain class.
     spare_name: str | None = None
+    #: The pydantic model around it, if that gives aliases to plain classes.
+    owner: Any = None
 
 
 class _Mismatch(Exception):
@@ -102,11 +104,12 @@ def check_values(model: Any, document: dict[str, Any], names: Collection[str]) -
 
 def read_field(model: Any, name: str, value: Any) -> Any:
     """Reads the stored value of one field. It stays as it is if that needs the other fields."""
-    typed = _reader(fields(model)[name].annotation)
+    field = fields(model)[name]
+    typed = _reader(field.annotation)
     validate = _pydantic.field_validator(model, name) if is_validated(model) else typed
     for prepare in (_copy, typed):
         with contextlib.suppress(Exception):
-            return validate(prepare(value))
+            return validate(_passed(field, prepare, value))
     return value
 
 
@@ -122,13 +125,23 @@ def is_typed_dict(cls: object) -> bool:
 
 
 @functools.lru_cache(maxsize=1024)
-def fields(model: Any) -> dict[str, Field]:
-    """Returns the stored fields of a model by the names that they have in Python."""
+def fields(model: Any, owner: Any = None) -> dict[str, Field]:
+    """Returns the stored fields of a model by the names that they have in Python.
+
+    `owner` is that of the field in which the model is.
+    """
+    if owner and not is_validated(model):
+        aliases = _pydantic.inner_aliases(owner)
+        return {
+            name: it._replace(spare_name=aliases.get((model, name)), owner=owner)
+            for name, it in fields(model).items()
+        }
+
     if is_validated(model):
         if is_pydantic(model) and not model.__pydantic_complete__:
             model.model_rebuild(raise_errors=False)
         hints = {} if is_pydantic(model) else _hints(model)
-        found = {}
+        found, owner = {}, model if _pydantic.inner_aliases(model) else None
         for name, stored in stored_names(model).items():
             it = _pydantic.field_info(model, name)
             is_computed = it.is_required() or it.default_factory
@@ -138,7 +151,7 @@ def fields(model: Any) -> dict[str, Field]:
                 model
             ).values()
             spare = name if is_spare and name in _pydantic.input_names(model, name) else None
-            found[name] = Field(stored, annotation, it.is_required(), default, places, spare)
+            found[name] = Field(stored, annotation, it.is_required(), default, places, spare, owner)
         return found
 
     hints = _hints(model)
@@ -531,8 +544,14 @@ class _Validation:
     @functools.cached_property
     def _inputs(self) -> list[_Input]:
         model, known = self._model, fields(self._model).values()
-        every = {it.stored_name: _reader(it.annotation) for it in known}
-        needed = {it.stored_name: every[it.stored_name] for it in known if _is_foreign(it, set())}
+        every: dict[str, Read] = {}
+        needed: dict[str, Read] = {}
+        for it in known:
+            every[it.stored_name] = functools.partial(_passed, it, _reader(it.annotation))
+            if _is_foreign(it, set()):
+                needed[it.stored_name] = every[it.stored_name]
+            elif it.owner:
+                needed[it.stored_name] = functools.partial(_passed, it, _unchanged)
         if is_pydantic(model):
             validate = construct = model.model_validate
         else:
@@ -563,6 +582,40 @@ def _copy(value: Any) -> Any:
     return list(map(_copy, value)) if type(value) is list else value
 
 
+def _passed(field: Field, convert: Read, value: Any) -> Any:
+    """Converts a stored value for pydantic, which may know plain classes only by their aliases."""
+    if not field.owner:
+        return convert(value)
+    value = convert(_with_aliases(value, field.annotation, field.owner, True))
+    keeps_names = _pydantic.extra(field.owner) != "forbid"
+    return _with_aliases(value, field.annotation, field.owner, keeps_names)
+
+
+def _with_aliases(value: Any, annotation: Any, owner: Any, keeps_names: bool) -> Any:
+    cls, arguments = parts_of(annotation)
+    inner = functools.partial(_with_aliases, owner=owner, keeps_names=keeps_names)
+    if is_pydantic(cls) and not is_model(cls):
+        return inner(value, cls.model_fields["root"].annotation)
+    if type(value) not in (dict, list, tuple) or is_validated(cls):
+        return value
+    if cls is typing.Union:
+        return functools.reduce(inner, arguments, value)
+    if type(value) is not dict:
+        return type(value)(functools.reduce(inner, arguments, item) for item in value)
+    if not is_model(cls) and len(arguments) == 2:
+        return {name: inner(item, arguments[1]) for name, item in value.items()}
+
+    found = value.copy()
+    for name, it in fields(cls, owner).items() if is_model(cls) else ():
+        alias = it.spare_name or name
+        if alias in value or name in value:
+            found.pop(name, None)
+            found[alias] = inner(value[alias if alias in value else name], it.annotation)
+            if keeps_names:
+                found[name] = found[alias]
+    return found
+
+
 def _renamed_fields(model: Any) -> dict[str, str]:
     """The stored names that a pydantic model does not look for, each with one that it does."""
     accepted = {it.stored_name: _pydantic.input_names(model, n) for n, it in fields(model).items()}
@@ -581,7 +634,7 @@ def _is_foreign(field: Field, seen: set[object]) -> bool:
         if not is_model(cls) or cls in seen:
             continue
         seen.add(cls)
-        if is_validated(cls) and _renamed_fields(cls):
+        if is_validated(cls) and (_renamed_fields(cls) or _pydantic.inner_aliases(cls)):
             return True
         if is_dataclass(cls) and not all(it.init for it in dataclasses.fields(cls)):
             return True

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Set
 from typing import Any, NamedTuple
 
 from ._errors import FieldWarning, InvalidValue
-from ._models import NO_DEFAULT, fields, is_model, parts_of
+from ._models import NO_DEFAULT, Field, fields, is_model, parts_of
 from ._native import path_names, path_texts
 from ._native import stored as stored_form
 from ._pydantic import extra, sees_document
@@ -122,9 +122,7 @@ def check_names(value: Any, annotation: Any, old: Any = None) -> None:
 def unseen_values(annotation: Any, names: list[str]) -> list[object]:
     """What a model may read at a path of stored names in a document that has nothing there."""
     found: list[object] = []
-    for field in (it for model in _models_in(annotation) for it in fields(model).values()):
-        if field.stored_name != names[0] or field.stored_name in OWN_FIELDS:
-            continue
+    for _, field in _fields_at(annotation, names, None):
         value = None if field.default is NO_DEFAULT else stored_form(field.default)
         for name in names[1:]:
             value = value.get(name) if isinstance(value, dict) else None
@@ -134,31 +132,51 @@ def unseen_values(annotation: Any, names: list[str]) -> list[object]:
 
 
 def spare_names(
-    annotation: Any, names: list[str], outer: tuple[type, ...] = ()
+    annotation: Any, names: list[str], owner: Any = None, outer: tuple[type, ...] = ()
 ) -> Iterator[tuple[list[str], str]]:
     """The paths of the fields along a path, or in its value, that are also read under another name.
 
     `outer` are the models around this one in that value, since a model may contain itself.
     """
-    for model in (it for it in _models_in(annotation) if it not in outer):
-        for it in fields(model).values():
-            if names[:1] in ([], [it.stored_name]) and it.stored_name not in OWN_FIELDS:
-                if it.spare_name:
-                    yield [it.stored_name], it.spare_name
-                around = () if names else (*outer, model)
-                for inner, spare in spare_names(it.annotation, names[1:], around):
-                    yield [it.stored_name, *inner], spare
+    for model, it in _fields_at(annotation, names, owner):
+        if model in outer:
+            continue
+        # An index on a field with several places reads them all. One on the object around does not.
+        others = [it.spare_name, *(str(place[0]) for place in it.places if not names)]
+        yield from (([it.stored_name], name) for name in others if name and name != it.stored_name)
+        around = () if names else (*outer, model)
+        for inner, spare in spare_names(it.annotation, names[1:], it.owner, around):
+            yield [it.stored_name, *inner], spare
 
 
-def may_be_elsewhere(annotation: Any, names: list[str]) -> bool:
-    """Whether a model may read a path of stored names from a name in Python, or by a validator."""
-    for model in _models_in(annotation) if names else ():
-        for it in fields(model).values():
-            if it.stored_name == names[0] and it.stored_name not in OWN_FIELDS:
-                is_own = it.spare_name or sees_document(model)
-                if is_own or may_be_elsewhere(it.annotation, names[1:]):
-                    return True
-    return False
+def may_be_elsewhere(annotation: Any, names: list[str], owner: Any = None) -> bool:
+    """Whether a model may read a path of stored names from a spare name, or by a validator."""
+    return bool(names) and any(
+        it.spare_name
+        or sees_document(model)
+        or may_be_elsewhere(it.annotation, names[1:], it.owner)
+        for model, it in _fields_at(annotation, names, owner)
+    )
+
+
+def stored_instead(annotation: Any, names: list[str]) -> str | None:
+    """The stored name of a field that a path names by an alias which is only read."""
+    own = [it for _, it in _fields_at(annotation, names, None)] if names else []
+    if own:
+        return next(filter(None, (stored_instead(it.annotation, names[1:]) for it in own)), None)
+    every = (it for _, it in _fields_at(annotation, [], None))
+    return next((it.stored_name for it in every if tuple(names[:1]) in it.places), None)
+
+
+def _fields_at(annotation: Any, names: list[str], owner: Any) -> Iterator[tuple[Any, Field]]:
+    """The fields with which a path begins, each with its class. An empty path has all of them."""
+    for cls, arguments in _objects(annotation, 0):
+        if is_model(cls):
+            for it in fields(cls, owner).values():
+                if names[:1] in ([], [it.stored_name]) and it.stored_name not in OWN_FIELDS:
+                    yield cls, it
+        elif names and len(arguments) == 2:
+            yield cls, Field(names[0], arguments[1], False, owner=owner)
 
 
 @functools.lru_cache(maxsize=1024)

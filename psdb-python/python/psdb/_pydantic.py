@@ -67,14 +67,33 @@ def input_names(model: Any, name: str) -> list[str]:
     """The names under which a model accepts a field, in the order in which it tries them."""
     places = aliases(model, name)
     names = [str(place[0]) for place in places if len(place) == 1]
-    if not places or any(map(config(model).get, ("validate_by_name", "populate_by_name"))):
+    if not places or _is_by_name(config(model)):
         names.append(name)
     if not names:
-        raise InvalidValue(
-            f"the field {name!r} of {model.__name__} has only an AliasPath, so it could not be "
-            "read again; set validate_by_name=True"
-        )
+        raise _only_path(model, name)
     return names
+
+
+@functools.lru_cache(maxsize=1024)
+def inner_aliases(model: Any) -> dict[tuple[type, str], str]:
+    """The aliases that a model gives to fields of the plain dataclasses and TypedDicts in it."""
+    found: dict[tuple[type, str], str] = {}
+    if config(model).get("validate_by_alias") is False:
+        return found
+    for it in _schemas(model.__pydantic_core_schema__):
+        cls = it.get("cls")
+        if cls and it.get("type") in ("dataclass", "typed-dict") and not is_validated(cls):
+            for name, field in _fields_in(it).items():
+                alias = field.get("validation_alias") or name
+                # The schema has a name, a path, or a list of paths.
+                places = [[alias]] if isinstance(alias, str) else alias
+                places = places if isinstance(places[0], list) else [places]
+                names = [place[0] for place in places if len(place) == 1]
+                if not names and not _is_by_name({**config(model), **it.get("config", {})}):
+                    raise _only_path(cls, name)
+                if others := [other for other in names if other != name]:
+                    found[cls, name] = others[0]
+    return found
 
 
 @functools.lru_cache(maxsize=1024)
@@ -132,14 +151,29 @@ def field_validator(model: Any, name: str) -> Callable[[Any], Any]:
     """The validation of one field without the others, which pydantic does not offer."""
     whole = model.__pydantic_core_schema__
     own = next(it for it in _schemas(whole) if it.get("cls") is model and "schema" in it)
-    kinds = ("model-fields", "dataclass-args")
-    known = next(it["fields"] for it in _schemas(own) if it.get("type") in kinds)
-    known = known if isinstance(known, dict) else {it["name"]: it for it in known}
+    known = _fields_in(own)
 
     definitions = whole.get("definitions", [])
     schema = {"type": "definitions", "schema": known[name]["schema"], "definitions": definitions}
     validator: Any = sys.modules["pydantic_core"].SchemaValidator(schema, own.get("config"))
     return lambda value: validator.validate_python(value)
+
+
+def _is_by_name(options: Mapping[str, Any]) -> bool:
+    return any(map(options.get, ("validate_by_name", "populate_by_name")))
+
+
+def _only_path(cls: type, name: str) -> InvalidValue:
+    return InvalidValue(
+        f"the field {name!r} of {cls.__name__} has only an AliasPath, so it could not be read "
+        "again; set validate_by_name=True"
+    )
+
+
+def _fields_in(schema: dict[str, Any]) -> dict[str, Any]:
+    kinds = ("model-fields", "dataclass-args", "typed-dict")
+    known: Any = next((it["fields"] for it in _schemas(schema) if it.get("type") in kinds), {})
+    return known if isinstance(known, dict) else {it["name"]: it for it in known}
 
 
 def _is_of_pydantic(function: object) -> bool:

@@ -125,7 +125,7 @@ class FieldReader:
             return text
 
         pairs = []
-        for attribute, field in fields(model).items():
+        for attribute, field in fields(model, shape.owner).items():
             if field.stored_name not in OWN_FIELDS:
                 read = self._field(Term(name, shape), attribute, field)
                 value = self._as_read(read.text, read.shape, (*outer, model))
@@ -149,7 +149,7 @@ class FieldReader:
         return _first_of(owner.text, places, missing)
 
     def _shape_of(self, field: Field, is_own: bool) -> Shape:
-        shape = shapes.of_annotation(field.annotation)
+        shape = shapes.within(shapes.of_annotation(field.annotation), field.owner)
         if is_own or self._is_for_index:
             shape = as_indexed(shape)._replace(may_be_none=shape.may_be_none and not is_own)
         return shape if self._has_types else as_row(shape)
@@ -211,7 +211,7 @@ def field_of(shape: Shape, name: str, by_attribute: bool = False) -> Field | Non
         return found[0]._replace(annotation=annotation, default=default) if found else None
 
     model = None if name in shape.names else model_of(shape)
-    known = fields(model) if model else {}
+    known = fields(model, (shape.parts[0] if shape.kind is Row else shape).owner) if model else {}
     by_stored = (it for it in known.values() if it.stored_name == name and not by_attribute)
     return next(by_stored, known.get(name))
 

@@ -41,6 +41,8 @@ class Shape(NamedTuple):
     is_spelled: bool = False
     #: The names of the added fields of a `Row`.
     names: tuple[str, ...] = ()
+    #: For a model, the owner of the field that it is in.
+    owner: Any = None
 
 
 class Unknown:
@@ -351,6 +353,12 @@ def has_times(shape: Shape) -> bool:
 def as_indexed(shape: Shape) -> Shape:
     """The same shape for an index, which has texts as they are spelled."""
     return shape._replace(is_spelled=False, parts=tuple(map(as_indexed, shape.parts)))
+
+
+def within(shape: Shape, owner: Any) -> Shape:
+    """The same shape in a field that has this owner."""
+    parts = tuple(within(it, owner) for it in shape.parts)
+    return shape._replace(parts=parts, owner=owner if is_model(shape.kind) else None)
 
 
 def as_row(shape: Shape) -> Shape:

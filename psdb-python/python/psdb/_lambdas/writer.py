@@ -385,8 +385,7 @@ class Writer(FieldReader):
         text, shape = owner.text, owner.shape
         kind: Any = shape.kind
         name = added_name(shape, name)
-        is_unknown = kind is Either and self._is_for_index
-        if not is_unknown and (field := field_of(shape, name, by_attribute=True)):
+        if field := field_of(shape, name, by_attribute=True):
             return self._field(owner, name, field)
         if kind in (Row, Either):
             added = added_field(shape, name)
@@ -464,7 +463,14 @@ class Writer(FieldReader):
                 shape = shape._replace(parts=(item_of(shape),), detail="")
             return Term(f"{owner.text}[{':'.join(texts)}]", COMPUTED if is_enum(shape) else shape)
         key, result = self._entry(owner, node.slice)
-        return result._replace(text=f"{owner.text}[{key.text}]")
+        text = f"{owner.text}[{key.text}]"
+        return result._replace(text=self._or_alias(owner, node.slice, text))
+
+    def _or_alias(self, owner: Term, key: ast.expr, text: str) -> str:
+        """Lets `text`, which reads an entry of a TypedDict, find it under its alias too."""
+        name = key.value if isinstance(key, ast.Constant) and owner.shape.owner else None
+        field = field_of(owner.shape, name) if isinstance(name, str) else None
+        return self._first_of(owner, field, text) if field and field.spare_name else text
 
     def _argument(self, node: ast.expr) -> Argument:
         if isinstance(node, ast.Starred):
@@ -589,7 +595,7 @@ class Writer(FieldReader):
         key, result = self._entry(owner, key_node)
         text = f"{owner.text}.get({', '.join(it.text for it in (key, *defaults))})"
         shape = join([result.shape, defaults[0].shape if defaults else NONE])
-        return Term(text, shape, is_own_time=result.is_own_time)
+        return Term(self._or_alias(owner, key_node, text), shape, is_own_time=result.is_own_time)
 
     def _compare(self, node: ast.Compare) -> Term:
         conditions: list[str] = []
