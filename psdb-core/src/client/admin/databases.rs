@@ -184,8 +184,8 @@ impl Client {
     }
 
     /// Returns the database of this name, and creates it first if there is none. An index that it
-    /// lacks is created too. Its other settings stay as they are. Only creating needs the permission
-    /// `admin`.
+    /// lacks is created too. Its other settings stay as they are. Only creating needs the
+    /// permission `admin`.
     ///
     /// # Errors
     ///
