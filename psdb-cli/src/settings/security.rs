@@ -190,7 +190,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file for the test");
         std::fs::write(&file, r#"{"ok":true,"token":"psdb_secret"}"#).expect("it writes");
         let security = Security { token_file: Some(file.path().into()), ..Security::default() };
-        let refusal = security.connector("127.0.0.1:1").await.err().expect("it is JSON").message();
+        let refusal = security.connector("127.0.0.1:1").await.expect_err("it is JSON").message();
         assert!(refusal.contains("-o simple") && !refusal.contains("psdb_secret"), "{refusal}");
     }
 
