@@ -22,6 +22,7 @@ mod dev;
 mod encryption_key;
 mod exit;
 mod init;
+mod keyed_calls;
 mod limiter;
 mod log;
 mod manual;

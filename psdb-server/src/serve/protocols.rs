@@ -12,9 +12,9 @@ use http::{Method, Request, Response, StatusCode, Version};
 use tonic::body::Body;
 
 use super::GrpcServices;
-use crate::answer_end;
 use crate::tls::RemoteCaller;
-use crate::web::HttpFrontEnd;
+use crate::web::{HttpFrontEnd, key_field};
+use crate::{answer_end, keyed_calls};
 
 /// What a port serves.
 pub(super) enum Protocols {
@@ -29,7 +29,12 @@ impl Protocols {
     pub(super) async fn answer(&self, request: Request<Body>) -> Response<Body> {
         match self {
             Protocols::Grpc(grpc, _) | Protocols::Both(grpc, _) if is_grpc(&request) => {
-                grpc.answer(request).await
+                match key_field(request.uri().path()) {
+                    Some(field) => {
+                        Box::pin(keyed_calls::answer(field, request, |it| grpc.answer(it))).await
+                    }
+                    None => grpc.answer(request).await,
+                }
             }
             Protocols::Grpc(_, line) => refusal(line, request.version()),
             Protocols::Http(web) | Protocols::Both(_, web) => {

@@ -27,6 +27,7 @@ use super::routes::HttpRoute;
 use super::schema::MessageSchema;
 use super::tags::Tag;
 use super::{JSON, NDJSON, feed, file, to_json};
+use crate::keyed_calls::of_keyed;
 
 /// The most bytes of several messages that are sent in one piece.
 const GATHERED_BYTES: usize = 16 << 20;
@@ -53,7 +54,7 @@ pub(super) async fn translate(
     };
 
     let mut answer = answer.unwrap_or_else(|status| {
-        let status = if asked.has_key { failure::of_keyed(status, asked.is_retry) } else { status };
+        let status = if asked.has_key { of_keyed(status, asked.is_retry) } else { status };
         let mut results = Vec::new();
         if let Some(encoded) = asked.whole_answer.as_ref().and_then(|it| it.of_failure.get()) {
             to_json::members(&asked.route.method.response, encoded, |_| true, &mut results);

@@ -65,20 +65,6 @@ pub(super) fn quoted(text: &str) -> String {
     format!("'{shown}{}'", if shown.len() < text.len() { "..." } else { "" })
 }
 
-/// The status of a write with an idempotency key. A node that is busy, lacks its peers or refuses
-/// the user has not read the key, so it does not know whether an earlier attempt was applied. A
-/// proxy repeats a write after a failure without marking it as a retry.
-pub(super) fn of_keyed(status: Status, is_retry: bool) -> Status {
-    let mut details = status.get_error_details();
-    let is_denied = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
-    let is_unread = details.retry_info().is_some() || (is_retry && is_denied);
-    let Some(mut info) = details.error_info().filter(|_| is_unread).cloned() else { return status };
-
-    info.metadata.insert("outcome".into(), Outcome::Unknown.as_str().into());
-    details.set_error_info(info.reason, info.domain, info.metadata);
-    Status::with_error_details(status.code(), status.message(), details)
-}
-
 /// The answer to a request that has failed. `more` are further members, each after a comma.
 pub(super) fn answer(status: &Status, more: &[u8]) -> Response {
     let is_retryable = status.get_details_retry_info().is_some();
@@ -161,26 +147,5 @@ fn status_of(status: &Status, is_retryable: bool) -> StatusCode {
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    //! Proves that a node says `not_applied` of a write with a key only if it can know that.
-
-    use psdb::Error;
-    use psdb::internal::wire::status::from_error;
-
-    use super::*;
-
-    #[test]
-    fn a_busy_node_does_not_know_the_earlier_attempts_of_a_key() {
-        let busy = Error::Overloaded { what: "w1".into(), waiting: 1, limit: 1 };
-        let missing = Error::DocumentNotFound { id: "a".into() };
-        for (error, outcome) in [(busy, Outcome::Unknown), (missing, Outcome::NotApplied)] {
-            let before = from_error(&error);
-            let after = of_keyed(before.clone(), false);
-            assert_eq!((outcome_of(&after), reason_of(&after)), (outcome, reason_of(&before)));
-        }
     }
 }

@@ -50,6 +50,7 @@ use failure::HttpRefusal;
 pub(crate) use proxies::{Proxies, is_forwarded_from_outside};
 pub(crate) use routes::is_feed;
 use routes::{HttpRoute, ROUTES};
+pub(crate) use schema::key_field;
 pub(crate) use sites::Sites;
 
 const JSON: &str = "application/json";

@@ -3,7 +3,7 @@
 //! Invariant: no message contains itself, so the depth of a request is that of its message.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -109,6 +109,16 @@ impl FieldSchema {
     pub(super) fn singular(&self) -> &str {
         self.name.strip_suffix('s').filter(|name| !name.ends_with('s')).unwrap_or(&self.name)
     }
+}
+
+/// The number of the field `request_id` in the requests of the method with this path.
+pub(crate) fn key_field(path: &str) -> Option<u32> {
+    static FIELDS: LazyLock<BTreeMap<String, u32>> = LazyLock::new(|| {
+        let keyed =
+            |it: Method| Some((format!("/psdb.v1.{}/{}", it.service, it.name), it.request.key?));
+        methods().into_values().filter_map(keyed).collect()
+    });
+    FIELDS.get(path).copied()
 }
 
 /// All methods, by their names.

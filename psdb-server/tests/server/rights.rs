@@ -857,3 +857,60 @@ async fn a_writer_opens_a_database_that_lacks_nothing_and_creates_nothing() {
     assert_eq!(code(open(&writer).unique("year")).await, denied, "its index is not unique");
     assert_eq!(code(open(&writer).unique("code")).await, denied, "it has a condition");
 }
+
+/// An earlier attempt may have been applied while the user had the permission.
+#[tokio::test]
+async fn a_retry_whose_user_is_refused_has_an_unknown_outcome() {
+    use psdb::Outcome::{NotApplied, Unknown};
+    use psdb::internal::wire::status::outcome_of;
+
+    let served = Served::start().await;
+    let channel = channel(&served.address).await;
+    let mut documents = v1::document_service_client::DocumentServiceClient::new(channel.clone());
+    let mut locks = v1::lock_service_client::LockServiceClient::new(channel);
+    let key = |retry| Some(v1::RequestId { id: "k".into(), retry, first_sent_millis_ago: 0 });
+    let database = || "films".to_owned();
+    // The key stands behind more bytes than the node has received when it refuses a stranger.
+    let large = || Bytes::from(format!(r#"{{"text": "{}"}}"#, "x".repeat(3_000_000)));
+
+    // The first two are refused before their message is decoded, and the reader after it.
+    for token in [None, Some("psdb_revoked"), Some(served.tokens[1].as_str())] {
+        for (key, outcome) in [(None, NotApplied), (key(false), NotApplied), (key(true), Unknown)] {
+            let request_id = || key.clone();
+            let one = v1::InsertDocumentRequest {
+                database: database(),
+                document: large(),
+                request_id: request_id(),
+                ..Default::default()
+            };
+            let many = v1::InsertDocumentsRequest {
+                database: database(),
+                documents: vec!["{}".into()],
+                request_id: request_id(),
+                ..Default::default()
+            };
+            let many = || with_token(futures_util::stream::iter([many.clone()]), token);
+            let lock = v1::AcquireLockRequest {
+                name: database(),
+                request_id: request_id(),
+                ..Default::default()
+            };
+
+            let imported = match documents.import_documents(many()).await {
+                Ok(answers) => answers.into_inner().message().await.err(),
+                Err(refusal) => Some(refusal),
+            };
+            let refusals = [
+                documents.insert_document(with_token(one, token)).await.err(),
+                documents.insert_documents(many()).await.err(),
+                imported,
+                locks.acquire_lock(with_token(lock, token)).await.err(),
+            ];
+            for refusal in refusals.map(|it| it.expect("it is refused")) {
+                let codes = [tonic::Code::Unauthenticated, tonic::Code::PermissionDenied];
+                assert!(codes.contains(&refusal.code()), "{refusal}");
+                assert_eq!(outcome_of(&refusal), outcome, "{token:?}, {key:?}: {refusal}");
+            }
+        }
+    }
+}
