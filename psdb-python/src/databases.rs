@@ -31,7 +31,7 @@ impl Databases {
         py: Python<'_>,
         name: String,
         indexes: Vec<Vec<Text>>,
-        unique: Vec<Vec<Text>>,
+        unique: Vec<(Option<String>, Vec<Text>)>,
         shards: Option<u32>,
         deny_full_scan: bool,
         exist_ok: bool,
@@ -42,8 +42,8 @@ impl Databases {
             for fields in indexes {
                 create = create.index_on(texts(fields)?);
             }
-            for fields in unique {
-                create = create.unique_on(texts(fields)?);
+            for (index, fields) in unique {
+                create = create.unique_named(index, texts(fields)?);
             }
             if let Some(shards) = shards {
                 create = create.shards(shards);

@@ -145,13 +145,15 @@ def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
         text, values = translate(key, model, (), "index", lasting=True)
         return keeping_defaults(text) if unique else text, values
 
-    if unique and (meant := stored_instead(model, path_names(stored_path(model, key, False)))):
+    # The error below says more than the warning of an unknown name.
+    names = path_names(stored_path(model, key, warns=False))
+    if unique and (meant := stored_instead(model, names)):
         raise InvalidValue(
             f"a unique index on {key!r} would hold for no object of the model, which stores that "
             f"field as {meant!r}; use that name"
         )
     path = stored_path(model, key)
-    unseen = [] if model is None else unseen_values(model, path_names(path))
+    unseen = [] if model is None else unseen_values(model, names)
     if unique and unseen:
         text, defaults = read_path((key,), False, model, (), "index")[0]
         return keeping_defaults(text), defaults

@@ -7,8 +7,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from . import _native
 from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, index_name, several
-from ._database import Database
-from ._errors import PermissionDenied
+from ._database import Database, advising_on_defaults
 from ._files import ImportOptions, import_options
 from ._keys import native_key
 from ._lock import Lock
@@ -78,27 +77,16 @@ class Client(Scope):
         """
         database: Database[Any] = Database(self._run, self._client, name, model)
         indexes = [index_fields(key, model) for key in several(index)]
-        # Only `create_index` can give a lambda the name of a path.
-        keys = [(key, index_name(key, model)) for key in several(unique)]
-        uniques = [index_fields(key, model, True) for key, named in keys if not named]
+        keys = [several(key) for key in several(unique)]
+        uniques = [(index_name(key, model), index_fields(key, model, True)) for key in keys]
         databases = _native.Databases(self._client)
         call = databases.create(name, indexes, uniques, shards, deny_full_scan, exist_ok)
 
         def steps() -> Steps[None]:
-            yield call
-            client = self._client.for_preview()
-            unkeyed = database._with(client)
-            for key, named in keys:
-                if named:
-                    try:
-                        yield from unkeyed._create_index(several(key), None, True)
-                        continue
-                    except PermissionDenied:
-                        # This succeeds if the index is there.
-                        wanted = [index_fields(key, model, True)]
-                        yield _native.Databases(client).create(name, [], wanted, None, False, True)
-                if unkeyed._writes:
-                    yield from unkeyed._writes.prepare_index(several(key))
+            with advising_on_defaults([named for named, _ in uniques]):
+                yield call
+            if writes := database._with(self._client.for_preview())._writes:
+                yield from writes.prepare_index([field for key in keys for field in key])
 
         return run_steps(self._run, steps(), lambda _: database)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
@@ -905,13 +906,8 @@ class Database(Generic[T]):
             yield from self._writes.prepare_index(fields)
         rule = None if only_if is None else _arguments.rule(only_if, self._model)
         options = (name or of_paths, unique, rule, background, kind)
-        try:
+        with advising_on_defaults([name or of_paths] if of_paths else []):
             return (yield self._definitions().create_index(self.name, keys, *options))
-        except AlreadyExists as error:
-            if of_paths:
-                cure = f"call drop_index({name or of_paths!r}), and repeat this call"
-                error.args = (f"{error}; for one that sees the defaults of the model, {cure}",)
-            raise
 
     def _index(self, name: str) -> str:
         # An index can have any name, but by default it has that of its field.
@@ -962,6 +958,18 @@ class Database(Generic[T]):
         page.next = reply[1]
         warn_of_skipped(reply[2])
         return page
+
+
+@contextmanager
+def advising_on_defaults(indexes: list[str | None]) -> Iterator[None]:
+    """Adds the cure to the error of one of these unique indexes, if it exists without defaults."""
+    try:
+        yield
+    except AlreadyExists as error:
+        if error.reason == "INDEX_EXISTS" and error.details["index"] in indexes:
+            cure = f"call drop_index({error.details['index']!r}), and repeat this call"
+            error.args = (f"{error}; for one that sees the defaults of the model, {cure}",)
+        raise
 
 
 def _created(reply: tuple[IndexInfo, str | None]) -> IndexInfo:

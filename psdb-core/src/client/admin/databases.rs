@@ -8,7 +8,7 @@ use std::pin::Pin;
 use futures_util::future::join_all;
 
 use super::database_info::DatabaseInfo;
-use super::indexes::with_shown_fields;
+use super::indexes::{CreateIndex, with_shown_fields};
 use super::own_databases::hide_own;
 use crate::client::{Client, Database};
 use crate::protocol::calls::{self, MasterCall};
@@ -38,12 +38,20 @@ pub struct DatabaseSummary {
 pub struct CreateDatabase {
     client: Client,
     name: String,
-    /// The fields of each index, and whether it is unique.
-    indexes: Vec<(Vec<String>, bool)>,
+    indexes: Vec<WantedIndex>,
     shards: Option<u32>,
     deny_full_scan: bool,
     /// Whether a database of this name is used if there is one.
     may_exist: bool,
+}
+
+/// An index that a database has from its first moment.
+#[derive(Clone)]
+struct WantedIndex {
+    /// `None` for the default name.
+    name: Option<String>,
+    fields: Vec<String>,
+    is_unique: bool,
 }
 
 impl CreateDatabase {
@@ -54,7 +62,8 @@ impl CreateDatabase {
 
     /// Adds an index on several fields, ordered by the first, then the next.
     pub fn index_on<F: Into<String>>(mut self, fields: impl IntoIterator<Item = F>) -> Self {
-        self.indexes.push((fields.into_iter().map(Into::into).collect(), false));
+        let fields = fields.into_iter().map(Into::into).collect();
+        self.indexes.push(WantedIndex { name: None, fields, is_unique: false });
         self
     }
 
@@ -64,8 +73,13 @@ impl CreateDatabase {
     }
 
     /// Adds an index on several fields whose values are unique together.
-    pub fn unique_on<F: Into<String>>(mut self, fields: impl IntoIterator<Item = F>) -> Self {
-        self.indexes.push((fields.into_iter().map(Into::into).collect(), true));
+    pub fn unique_on<F: Into<String>>(self, fields: impl IntoIterator<Item = F>) -> Self {
+        self.unique_named(None, fields.into_iter().map(Into::into).collect())
+    }
+
+    /// As [`CreateDatabase::unique_on`], with a name for the index. `None` is the default name.
+    pub fn unique_named(mut self, name: Option<String>, fields: Vec<String>) -> Self {
+        self.indexes.push(WantedIndex { name, fields, is_unique: true });
         self
     }
 
@@ -101,8 +115,8 @@ impl CreateDatabase {
             }
             created => return created,
         }
-        for (fields, is_unique) in indexes {
-            let index = database.create_index_on(fields);
+        for WantedIndex { name, fields, is_unique } in indexes {
+            let index = name.into_iter().fold(database.create_index_on(fields), CreateIndex::name);
             match if is_unique { index.unique() } else { index }.await {
                 Ok(_) => {}
                 // Another index on these fields serves queries as well, but may not be unique.
@@ -117,12 +131,12 @@ impl CreateDatabase {
         self.client.scope.check_alone("creating a database")?;
         validate_database_name(&self.name)?;
         Definition::check_count(self.indexes.len())?;
-        let define = |(fields, is_unique): &(Vec<String>, bool)| {
+        let define = |WantedIndex { name, fields, is_unique }: &WantedIndex| {
             super::indexes::check_fields(fields, *is_unique)?;
             if *is_unique {
-                Ok(Definition::for_constraint(None, fields)?.to_unique(None))
+                Ok(Definition::for_constraint(name.as_deref(), fields)?.to_unique(None))
             } else {
-                Definition::new(None, fields)
+                Definition::new(name.as_deref(), fields)
             }
         };
         let database = self.client.database(&self.name);
@@ -138,11 +152,11 @@ impl CreateDatabase {
 }
 
 /// Whether the database has these indexes, and the unique ones hold for all documents.
-async fn lacks_nothing(database: &Database, indexes: &[(Vec<String>, bool)]) -> Result<bool> {
+async fn lacks_nothing(database: &Database, indexes: &[WantedIndex]) -> Result<bool> {
     let (router, unique) = (database.router(), database.constraints().await?.unique);
     let route = router.fetch_route(database.name(), router.deadline(database.timeout())).await?;
     let orders = |it: &&Definition| it.is_listed() && !matches!(it, Definition::Search { .. });
-    for (fields, is_unique) in indexes {
+    for WantedIndex { fields, is_unique, .. } in indexes {
         let fields = Definition::new(None, fields)?.shown_fields();
         let is_there = if *is_unique {
             unique.iter().any(|it| it.fields == fields && it.is_ready && it.condition.is_none())
