@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import uuid
 from collections import OrderedDict
 from concurrent.futures import ThreadPoolExecutor
@@ -1045,3 +1046,59 @@ def test_a_plain_dataclass_that_is_read_only_from_a_path_is_refused(raw):
     inner = make_dataclass("Count", [("n", only_path, 0)])
     with pytest.raises(psdb.InvalidValue, match="'n' of Count has only an AliasPath"):
         raw.with_model(pydantic.create_model("Outer", inner=(inner, ...)))
+
+
+def counting(alias, by_name=False):
+    """A model with a plain class inside, whose field `n` has this alias."""
+    count = make_dataclass("Count", [("n", Annotated[int, Field(validation_alias=alias)], 0)])
+    config = pydantic.ConfigDict(validate_by_name=by_name)
+    return pydantic.create_model("Outer", __config__=config, inner=(count | None, ...))
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+@pytest.mark.parametrize("places", list(itertools.permutations(["N", "M", "n", "p"], 3)))
+def test_lambdas_and_reading_agree_with_pydantic_on_a_plain_class(raw, places, by_name):
+    choices = [AliasPath("p", 0) if it == "p" else it for it in places]
+    model = counting(AliasChoices(*choices), by_name)
+    outers, every = raw.with_model(model), {"N": 1, "M": 2, "n": 3, "p": [4]}
+    raw.create_index("inner.n")
+
+    for size in range(len(every) + 1):
+        for inner in map(dict, itertools.combinations(every.items(), size)):
+            id = raw.insert({"inner": inner})
+            expected = model.model_validate({"inner": inner}).inner.n
+            if "n" in inner and expected not in (0, 3):
+                with pytest.raises(psdb.InvalidValue, match="different values as 'n' and"):
+                    outers.get(id)
+            else:
+                # PSDB stores the name in Python, so it reads that even where pydantic does not.
+                expected = inner.get("n", expected)
+                assert outers.get(id).inner.n == expected
+                assert list(outers.find(select=lambda o: o.inner.n)) == [expected]
+                assert outers.count(lambda o: o.inner.n == expected) == 1
+            raw.delete(id)
+
+
+@pytest.mark.parametrize("second", [{"N": 7}, {"M": 7}, {"n": 8, "N": 7}, {"n": 8, "M": 7}])
+def test_no_alias_of_a_plain_class_passes_a_unique_index(raw, second):
+    raw.with_model(counting(AliasChoices("N", "M"))).create_index("inner.n", unique=True)
+    raw.insert({"inner": {"n": 7, "N": 7}})
+    with pytest.raises(psdb.FailedPrecondition):
+        raw.insert({"inner": second})
+
+
+def test_a_patch_that_an_alias_of_a_plain_class_would_hide_is_refused(raw):
+    outers = raw.with_model(counting("N"))
+    id = raw.insert({"inner": {"N": 1}})
+    with pytest.raises(psdb.InvalidValue, match="different values"):
+        outers.update(id, "lambda d: {'inner': {**d['inner'], 'n': 2}}")
+    assert outers.get(id).inner.n == 1
+
+
+def test_aliases_of_a_plain_class_that_would_miss_values_are_refused(raw):
+    with pytest.raises(psdb.InvalidValue, match="stores that field as 'n'"):
+        raw.with_model(counting("N")).create_index("inner.N", unique=True)
+
+    pair = make_dataclass("Pair", [("a", Annotated[int, Field(alias="b")]), ("b", int)])
+    with pytest.raises(psdb.InvalidValue, match="another of its fields"):
+        raw.with_model(pydantic.create_model("Outer", inner=(pair, ...)))

@@ -39,6 +39,7 @@ from ._lambdas.patches import GUARD, guarded
 from ._model_checks import Fields, traits
 from ._names import (
     ANY_VALUE,
+    Spelling,
     blind_reads,
     may_be_elsewhere,
     spare_names,
@@ -229,13 +230,13 @@ class ModelWrites:
         """
         yield from self.check_indexed(keys)
         definitions = _native.Databases(self._client.for_preview())
-        for names in filter(None, (indexed_names(key, self._model) for key in keys)):
-            for path, spare in spare_names(self._model, names):
-                name, rule = _spelling_rule(path, spare)
-                # Setting it again would need the permission `admin`.
-                known = (yield definitions.constraints(self._name))["rules"]
-                if {"name": name, "rule": rule[0], "ready": True} not in known:
-                    yield definitions.set_rule(self._name, name, rule)
+        paths = filter(None, (indexed_names(key, self._model) for key in keys))
+        rules = dict(_spelling_rule(it) for path in paths for it in spare_names(self._model, path))
+        known = (yield definitions.constraints(self._name))["rules"] if rules else []
+        for name, rule in rules.items():
+            # Setting it again would need the permission `admin`.
+            if {"name": name, "rule": rule[0], "ready": True} not in known:
+                yield definitions.set_rule(self._name, name, rule)
 
     def check_indexed(self, keys: Iterable[object]) -> Steps[None]:
         """Refuses an index that would miss a value which the model reads from another field."""
@@ -550,8 +551,9 @@ def _visit(find: _native.Call, visit: Callable[[Any], None]) -> Steps[Any]:
         rows, more, skipped, *_ = yield cursor.fetch()
 
 
-def _spelling_rule(path: list[str], spare: str) -> tuple[str, Text]:
-    """The name and the lambda of a rule against the name `spare` in place of the end of a path."""
+def _spelling_rule(spelling: Spelling) -> tuple[str, Text]:
+    """The name and the lambda of a rule against another name in place of the stored one."""
+    path, spare, is_preferred = spelling
     name = f"store {spare} as {'.'.join(path)}".encode()
     if len(name) > _RULE_NAME_BYTES:
         name = name[: _RULE_NAME_BYTES - 9] + b" %08x" % zlib.crc32(name)
@@ -560,7 +562,10 @@ def _spelling_rule(path: list[str], spare: str) -> tuple[str, Text]:
     for step in path[:-1]:
         tests.append(f"type({owner}.get({step!r})) is not dict")
         owner += f"[{step!r}]"
-    tests += [f"{path[-1]!r} in {owner}", f"{spare!r} not in {owner}"]
+    is_stored = f"{path[-1]!r} in {owner}"
+    if is_preferred:
+        is_stored += f" and {owner}[{path[-1]!r}] == {owner}.get({spare!r})"
+    tests += [is_stored, f"{spare!r} not in {owner}"]
     return name.decode(errors="ignore"), (f"lambda d: {' or '.join(tests)}", None)
 
 

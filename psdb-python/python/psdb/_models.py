@@ -57,8 +57,11 @@ class Field(NamedTuple):
     default: Any = NO_DEFAULT
     #: Where it is read from, in that order, if its aliases name more than the stored name.
     places: tuple[Place, ...] = ()
-    #: A name that is read after all other places: that in Python, or the alias of a plain class.
-    spare_name: str | None = None
+    #: Where it is read from after all other places: its name in Python, or in a plain class its
+    #: aliases. An index has only the stored name.
+    spares: tuple[Place, ...] = ()
+    #: The spares that pydantic prefers to the stored name. A document may not disagree with them.
+    preferred: tuple[Place, ...] = ()
     #: The pydantic model around it, if that gives aliases to plain classes.
     owner: Any = None
 
@@ -73,6 +76,10 @@ class _Mismatch(Exception):
     def __str__(self) -> str:
         path = ".".join(map(str, self.path))
         return f"the field {path!r} {self.problem}" if path else f"it {self.problem}"
+
+
+class _Conflict(_Mismatch):
+    """A field has different values under two names. No validator or other option may hide that."""
 
 
 def reader(model: type[T]) -> Callable[[dict[str, Any]], T]:
@@ -133,7 +140,7 @@ def fields(model: Any, owner: Any = None) -> dict[str, Field]:
     if owner and not is_validated(model):
         aliases = _pydantic.inner_aliases(owner)
         return {
-            name: it._replace(spare_name=aliases.get((model, name)), owner=owner)
+            name: _with_spares(it._replace(owner=owner), aliases.get((model, name), ()))
             for name, it in fields(model).items()
         }
 
@@ -150,8 +157,9 @@ def fields(model: Any, owner: Any = None) -> dict[str, Field]:
             is_spare = (name,) not in (*places, (stored,)) and name not in stored_names(
                 model
             ).values()
-            spare = name if is_spare and name in _pydantic.input_names(model, name) else None
-            found[name] = Field(stored, annotation, it.is_required(), default, places, spare, owner)
+            is_spare = is_spare and name in _pydantic.input_names(model, name)
+            field = Field(stored, annotation, it.is_required(), default, places, owner=owner)
+            found[name] = field._replace(spares=((name,),) if is_spare else ())
         return found
 
     hints = _hints(model)
@@ -221,6 +229,12 @@ def _places(model: Any, name: str, stored: str) -> tuple[Place, ...]:
         is_by_name = stored == name and (not named or name in _pydantic.input_names(model, name))
         places.insert(len(places) if is_by_name or not named else named[0], (stored,))
     return tuple(places) if len(places) > 1 else ()
+
+
+def _with_spares(field: Field, places: tuple[Place, ...]) -> Field:
+    own = (field.stored_name,)
+    preferred = places[: places.index(own)] if own in places else places
+    return field._replace(spares=tuple(it for it in places if it != own), preferred=preferred)
 
 
 def _empty(factory: Any) -> Any:
@@ -359,6 +373,8 @@ def _union(options: list[Read], is_optional: bool) -> Read:
         for option in options:
             try:
                 result = option(value)
+            except _Conflict:
+                raise
             except _Mismatch as mismatch:
                 mismatches.append(mismatch)
                 continue
@@ -501,7 +517,7 @@ class _Validation:
             try:
                 self._validated(document, way)
                 return
-            except InvalidValue:
+            except (InvalidValue, _Conflict):
                 raise
             except ValueError as error:
                 errors = typing.cast(Any, error).errors()
@@ -519,10 +535,13 @@ class _Validation:
         for name in way.hidden:
             found.pop(name, None)
         for name, convert in way.converted.items():
-            # A validator of the model may accept what does not fit.
-            with contextlib.suppress(_Mismatch):
+            try:
                 if name in found:
-                    found[name] = convert(found[name])
+                    found[name] = _at(name, convert, found[name])
+            except _Conflict:
+                raise
+            except _Mismatch:
+                pass  # A validator of the model may accept what does not fit.
         if self._renamed:
             found |= {to: found.pop(name) for name, to in self._renamed.items() if name in found}
 
@@ -605,15 +624,31 @@ def _with_aliases(value: Any, annotation: Any, owner: Any, keeps_names: bool) ->
     if not is_model(cls) and len(arguments) == 2:
         return {name: inner(item, arguments[1]) for name, item in value.items()}
 
-    found = value.copy()
-    for name, it in fields(cls, owner).items() if is_model(cls) else ():
-        alias = it.spare_name or name
-        if alias in value or name in value:
-            found.pop(name, None)
-            found[alias] = inner(value[alias if alias in value else name], it.annotation)
-            if keeps_names:
-                found[name] = found[alias]
+    found, known = value.copy(), fields(cls, owner) if is_model(cls) else {}
+    for name, it in known.items():
+        place = _place_of(it, value)
+        if place is None:
+            continue
+        if place[0] not in known:
+            found.pop(place[0], None)
+        found.pop(name, None)
+
+        accepted = _pydantic.inner_aliases(owner).get((cls, name), [(name,)])
+        alias = next(other[0] for other in accepted if len(other) == 1)
+        found[alias] = inner(_pydantic.value_at(value, place)[0], it.annotation)
+        if keeps_names:
+            found[name] = found[alias]
     return found
+
+
+def _place_of(field: Field, value: dict[str, Any]) -> Place | None:
+    """Where an object of a plain class has a field. Lambdas and pydantic both read that value."""
+    own = (field.stored_name,)
+    there = [it for it in (*field.preferred, own, *field.spares) if _pydantic.value_at(value, it)]
+    if own in there and _pydantic.value_at(value, there[0]) != [value[field.stored_name]]:
+        names = f"{field.stored_name!r} and {'.'.join(map(str, there[0]))!r}"
+        raise _Conflict(f"has different values as {names}; store only one of them")
+    return there[0] if there else None
 
 
 def _renamed_fields(model: Any) -> dict[str, str]:

@@ -131,10 +131,20 @@ def unseen_values(annotation: Any, names: list[str]) -> list[object]:
     return found
 
 
+class Spelling(NamedTuple):
+    """Another name under which a model reads a field."""
+
+    #: The stored names that lead to the field.
+    path: list[str]
+    name: str
+    #: Whether it is read in place of the stored name, if an object has both.
+    is_preferred: bool
+
+
 def spare_names(
     annotation: Any, names: list[str], owner: Any = None, outer: tuple[type, ...] = ()
-) -> Iterator[tuple[list[str], str]]:
-    """The paths of the fields along a path, or in its value, that are also read under another name.
+) -> Iterator[Spelling]:
+    """The other names of the fields along a path, or in its value.
 
     `outer` are the models around this one in that value, since a model may contain itself.
     """
@@ -142,30 +152,32 @@ def spare_names(
         if model in outer:
             continue
         # An index on a field with several places reads them all. One on the object around does not.
-        others = [it.spare_name, *(str(place[0]) for place in it.places if not names)]
-        yield from (([it.stored_name], name) for name in others if name and name != it.stored_name)
+        for place in (*it.spares, *(() if names else it.places)):
+            if place[0] != it.stored_name:
+                yield Spelling([it.stored_name], str(place[0]), place[:1] in it.preferred)
         around = () if names else (*outer, model)
-        for inner, spare in spare_names(it.annotation, names[1:], it.owner, around):
-            yield [it.stored_name, *inner], spare
+        for inner in spare_names(it.annotation, names[1:], it.owner, around):
+            yield inner._replace(path=[it.stored_name, *inner.path])
 
 
 def may_be_elsewhere(annotation: Any, names: list[str], owner: Any = None) -> bool:
     """Whether a model may read a path of stored names from a spare name, or by a validator."""
     return bool(names) and any(
-        it.spare_name
+        it.spares
         or sees_document(model)
         or may_be_elsewhere(it.annotation, names[1:], it.owner)
         for model, it in _fields_at(annotation, names, owner)
     )
 
 
-def stored_instead(annotation: Any, names: list[str]) -> str | None:
+def stored_instead(annotation: Any, names: list[str], owner: Any = None) -> str | None:
     """The stored name of a field that a path names by an alias which is only read."""
-    own = [it for _, it in _fields_at(annotation, names, None)] if names else []
+    own = [it for _, it in _fields_at(annotation, names, owner)] if names else []
     if own:
-        return next(filter(None, (stored_instead(it.annotation, names[1:]) for it in own)), None)
-    every = (it for _, it in _fields_at(annotation, [], None))
-    return next((it.stored_name for it in every if tuple(names[:1]) in it.places), None)
+        inner = (stored_instead(it.annotation, names[1:], it.owner) for it in own)
+        return next(filter(None, inner), None)
+    every = (it for _, it in _fields_at(annotation, [], owner))
+    return next((it.stored_name for it in every if tuple(names[:1]) in it.places + it.spares), None)
 
 
 def _fields_at(annotation: Any, names: list[str], owner: Any) -> Iterator[tuple[Any, Field]]:

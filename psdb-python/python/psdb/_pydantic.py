@@ -75,25 +75,48 @@ def input_names(model: Any, name: str) -> list[str]:
 
 
 @functools.lru_cache(maxsize=1024)
-def inner_aliases(model: Any) -> dict[tuple[type, str], str]:
-    """The aliases that a model gives to fields of the plain dataclasses and TypedDicts in it."""
-    found: dict[tuple[type, str], str] = {}
+def inner_aliases(model: Any) -> dict[tuple[type, str], tuple[Place, ...]]:
+    """Where a model looks for the fields of the plain dataclasses and TypedDicts in it, in order.
+
+    A field that it looks for only under its name is left out.
+    """
+    found: dict[tuple[type, str], tuple[Place, ...]] = {}
     if config(model).get("validate_by_alias") is False:
         return found
     for it in _schemas(model.__pydantic_core_schema__):
         cls = it.get("cls")
-        if cls and it.get("type") in ("dataclass", "typed-dict") and not is_validated(cls):
-            for name, field in _fields_in(it).items():
-                alias = field.get("validation_alias") or name
-                # The schema has a name, a path, or a list of paths.
-                places = [[alias]] if isinstance(alias, str) else alias
-                places = places if isinstance(places[0], list) else [places]
-                names = [place[0] for place in places if len(place) == 1]
-                if not names and not _is_by_name({**config(model), **it.get("config", {})}):
-                    raise _only_path(cls, name)
-                if others := [other for other in names if other != name]:
-                    found[cls, name] = others[0]
+        if not cls or it.get("type") not in ("dataclass", "typed-dict") or is_validated(cls):
+            continue
+        known = _fields_in(it)
+        for name, field in known.items():
+            places = _places_in(field.get("validation_alias") or name)
+            if _is_by_name({**config(model), **it.get("config", {})}) and (name,) not in places:
+                places.append((name,))
+
+            names = [place[0] for place in places if len(place) == 1]
+            if not names:
+                raise _only_path(cls, name)
+            if taken := [other for other in names if other != name and other in known]:
+                raise InvalidValue(
+                    f"the field {name!r} of {cls.__name__} has the alias {taken[0]!r}, under which "
+                    "another of its fields is stored; make that class a model of pydantic"
+                )
+            if places != [(name,)]:
+                found[cls, name] = tuple(places)
     return found
+
+
+def value_at(value: Any, place: Place) -> list[Any]:
+    """The value at a place in a list, which is empty if there is none."""
+    for step in place:
+        if isinstance(step, int):
+            is_there = type(value) is list and -len(value) <= step < len(value)
+        else:
+            is_there = type(value) is dict and step in value
+        if not is_there:
+            return []
+        value = value[step]
+    return [value]
 
 
 @functools.lru_cache(maxsize=1024)
@@ -157,6 +180,13 @@ def field_validator(model: Any, name: str) -> Callable[[Any], Any]:
     schema = {"type": "definitions", "schema": known[name]["schema"], "definitions": definitions}
     validator: Any = sys.modules["pydantic_core"].SchemaValidator(schema, own.get("config"))
     return lambda value: validator.validate_python(value)
+
+
+def _places_in(alias: Any) -> list[Place]:
+    """A schema has a name, a path, or a list of paths."""
+    if isinstance(alias, str):
+        return [(alias,)]
+    return list(map(tuple, alias if isinstance(alias[0], list) else [alias]))
 
 
 def _is_by_name(options: Mapping[str, Any]) -> bool:

@@ -133,7 +133,7 @@ class FieldReader:
         return f"(lambda {name}: None if {name} is None else {{{', '.join(pairs)}}})({text})"
 
     def _has_choices(self, owner: Term, field: Field) -> bool:
-        is_spare = bool(field.spare_name) and self._reads_spare_names
+        is_spare = bool(field.spares) and self._reads_spare_names
         return bool(field.places) or is_spare or self._is_guarded(owner)
 
     def _is_guarded(self, owner: Term) -> bool:
@@ -142,8 +142,8 @@ class FieldReader:
 
     def _first_of(self, owner: Term, field: Field, missing: str) -> str:
         places = field.places or ((field.stored_name,),)
-        if field.spare_name and self._reads_spare_names:
-            places = (*places, (field.spare_name,))
+        if self._reads_spare_names:
+            places += field.spares
         if self._is_guarded(owner):
             missing = f"{{}}[{UNREAD + field.stored_name!r}]"
         return _first_of(owner.text, places, missing)

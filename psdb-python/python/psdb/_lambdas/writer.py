@@ -470,7 +470,7 @@ class Writer(FieldReader):
         """Lets `text`, which reads an entry of a TypedDict, find it under its alias too."""
         name = key.value if isinstance(key, ast.Constant) and owner.shape.owner else None
         field = field_of(owner.shape, name) if isinstance(name, str) else None
-        return self._first_of(owner, field, text) if field and field.spare_name else text
+        return self._first_of(owner, field, text) if field and field.spares else text
 
     def _argument(self, node: ast.expr) -> Argument:
         if isinstance(node, ast.Starred):
