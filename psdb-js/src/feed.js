@@ -10,7 +10,7 @@ import { bind, checked } from "./lambda.js";
 
 /** A node sends an empty batch every 15 s. */
 const SILENCE_MILLIS = 40_000;
-/** Proxies limit the length of a URL. Only nodes from release 0.1.3 on take a body. */
+/** Proxies limit the length of a URL. */
 const MAX_URL_LENGTH = 4000;
 
 /**

@@ -7,13 +7,8 @@
 //! because a restore without that item would lose something.
 //!
 //! A cluster without users has no item `users`. An item `users` that is empty marks a partial
-//! backup. Release 0.1.1 reads it as a backup without users, so the format keeps its version.
-//!
-//! Constraints are among the indexes of their databases. An empty item `constraints` says that
-//! there are some, so that release 0.1.1 refuses the backup before it restores anything.
-//!
-//! A cluster whose fencing tokens still count from 1 has no item `tokens`, so that release can read
-//! its backups. It refuses the others, and could not continue their tokens.
+//! backup. A cluster whose fencing tokens still count from 1 has no item `tokens`. Constraints are
+//! among the indexes of their databases.
 
 use std::path::Path;
 use std::time::Duration;

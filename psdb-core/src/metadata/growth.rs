@@ -4,8 +4,8 @@
 //! AddShards ─► workers found the new groups ─► every shard logs the first number ─► ShardsAnnounced
 //! ```
 //! The outcome of a transaction is on the shard that its idempotency key selects among the first
-//! shards. A client of release 0.1.2 selects among all in its map, and a shard refuses it if that
-//! leads to another one. So clients and databases get the new shards only when all shards can tell.
+//! shards, and any other shard refuses it. So clients and databases get the new shards only when
+//! all shards know that number.
 //!
 //! Invariant: shards are numbered without gaps, and none is ever removed.
 

@@ -26,8 +26,7 @@ use crate::types::{DocumentId, Error, Result, ShardId, Timestamp, validate_docum
 
 /// The key of the checksum of plans.
 const PLAN: [u8; 16] = *b"psdb undo plan 2";
-/// The same for plans that have only whole milliseconds. Release 0.1.2 knows these, and refuses the
-/// others.
+/// The same for the plans of earlier releases that have only whole milliseconds.
 const MILLISECOND_PLAN: [u8; 16] = *b"psdb undo plan 1";
 
 /// Changes about to be reversed; call [`Undo::plan`].
@@ -293,14 +292,7 @@ impl Plan {
     }
 
     fn to_text(&self) -> String {
-        let choice = match (&self.choice.since, &self.choice.until) {
-            (Cut::Before(since), None) => self.choice.between(*since, None),
-            (Cut::Before(since), Some(Cut::Before(end))) => {
-                self.choice.between(*since, Some(Timestamp(end.0.saturating_sub(1))))
-            }
-            _ => return token::seal(PLAN, self),
-        };
-        token::seal(MILLISECOND_PLAN, &Plan { choice, end: self.end.clone() })
+        token::seal(PLAN, self)
     }
 
     fn from_text(text: &str) -> Option<Plan> {
@@ -358,15 +350,20 @@ impl Choice<Cut> {
 mod tests {
     use super::*;
 
-    /// Release 0.1.2 has made this plan. It means the same here, and is written in the same way.
+    /// Release 0.1.2 has made this plan. It means the same here.
     #[test]
-    fn a_plan_of_whole_milliseconds_has_the_released_form() {
+    fn a_released_plan_of_whole_milliseconds_is_read() {
         let text = "fAP0nQsu7ogEAAAH9-rTF2rgBAAABAWEBAPzPlHmt_VDyBDObrnhzAAEC_dRCy7uiAQAAH3\
                     vlKwmTTI7y3TjcHdf-MQ";
         let plan = Plan::from_text(text).expect("it is valid");
         let before = |time| Timestamp::parse(time).map(Cut::Before);
         assert_eq!(Some(&plan.choice.since), before("2026-12-28T08:36:29.863Z").as_ref());
         assert_eq!(plan.choice.until, before("2030-01-01T00:00:00.251Z"));
-        assert_eq!(plan.to_text(), text);
+
+        let again = Plan::from_text(&plan.to_text()).expect("it is valid");
+        assert_eq!(
+            (again.choice.since, again.choice.until),
+            (plan.choice.since, plan.choice.until)
+        );
     }
 }

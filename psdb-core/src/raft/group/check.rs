@@ -5,8 +5,8 @@
 //! the leader    looks at how many entries and bytes each voter lacks
 //! ```
 //! The first check needs no threshold: a replica that lacks much, gets a snapshot or applies slowly
-//! does not reach the goal in time. It works with a leader of release 0.1.2, too. The second one
-//! needs no message, and is for followers and clients of that release.
+//! does not reach the goal in time. The second one needs no message, so each heartbeat has its
+//! result.
 //!
 //! **See also:** `client::admin::status`, which combines the results of all nodes.
 

@@ -8,7 +8,7 @@
 //! | anywhere else in the last segment | may have lost any vote and any entry: its vote is *lost* |
 //!
 //! Both kinds of loss are written into the log: a damaged entry is no valid frame, and a lost vote
-//! is empty. So they outlast a restart, and release 0.1.2 does not run such a replica either.
+//! is empty. So they outlast a restart.
 //!
 //! Invariants:
 //! 1. A replica with a lost vote, or with a damaged entry that its checkpoint lacks, does not run.
