@@ -6,6 +6,8 @@
 
 /** The codes with which Node.js refuses the certificate of a server. */
 const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY_LEAF_SIGNATURE/;
+/** Those of them that are about one node. All nodes have the same authority. */
+const OF_ONE_NODE = /EXPIRED|NOT_YET_VALID|ALTNAME/;
 
 /** @implements {Declared} */
 export class PsdbError extends Error {
@@ -42,8 +44,7 @@ export async function send(url, request) {
       const message =
         `The certificate of PSDB is not trusted: ${cause.message}. Name the cluster's ca.pem in ` +
         "NODE_EXTRA_CA_CERTS, and use an address that the certificate has.";
-      // Another node may have a newer one.
-      const retryable = cause.code === "CERT_HAS_EXPIRED";
+      const retryable = OF_ONE_NODE.test(cause.code);
       const code = "UNAUTHENTICATED";
       throw new PsdbError({ message, code, outcome: "not_applied", retryable, cause });
     }

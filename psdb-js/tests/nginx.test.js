@@ -2,9 +2,11 @@
 
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
-import { copyFileSync, mkdirSync, symlinkSync } from "node:fs";
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { createServer } from "node:https";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { stopAll, withPage } from "../../psdb-server/tests/console/browser.js";
 import { request } from "../../psdb-server/tests/console/client.js";
 import {
@@ -87,7 +89,7 @@ test("with nginx's own Host, the console names the option that it needs", async 
   });
 });
 
-test("as it stands, the proxy has TLS on both sides and serves only users", async () => {
+test("as it stands, the proxy has TLS on both sides and serves only users", async (t) => {
   const { workers, authority } = await startSecuredCluster();
   const addresses = workers.map((it) => it.address);
   const proxy = {
@@ -102,6 +104,17 @@ test("as it stands, the proxy has TLS on both sides and serves only users", asyn
   const untrusting = connect(proxy.origin).database("films");
   const refusal = { message: /NODE_EXTRA_CA_CERTS/, outcome: "not_applied", retryable: false };
   await assert.rejects(untrusting.insert({}), refusal);
+
+  // The certificate of the first node lacks its address, so the second one answers.
+  const pem = (name) => readFileSync(join(scratch, `secured/w1/${name}.pem`), "utf8");
+  const misnamed = createServer({ cert: pem("cert"), key: pem("key") }).listen(0, "127.0.0.2");
+  await once(misnamed, "listening");
+  const trusted = getCACertificates();
+  t.after(() => (misnamed.close(), setDefaultCACertificates(trusted)));
+  setDefaultCACertificates([pem("ca")]);
+  const nodes = [`https://127.0.0.2:${misnamed.address().port}`, proxy.origin];
+  const client = connect(nodes, { token: JSON.parse(login).token });
+  await assert.rejects(client.database("missing").get("a"), { reason: "DATABASE_NOT_FOUND" });
 });
 
 test("a node on loopback without users refuses the proxy's callers from other machines", async () => {
