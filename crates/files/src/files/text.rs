@@ -38,6 +38,8 @@ pub(crate) enum TextEncoding {
     Standard(&'static Encoding),
     /// A code page of DOS, with its characters from 128.
     Dos(&'static str),
+    /// UTF-16 in the order of bytes that its mark says.
+    MarkedUtf16,
 }
 
 impl TextEncoding {
@@ -56,7 +58,8 @@ impl TextEncoding {
             "850" => return Some(TextEncoding::Dos(CP850)),
             "852" => return Some(TextEncoding::Dos(CP852)),
             "65001" | "utf8sig" | "utf8bom" | "utf8mb3" | "utf8mb4" => "utf-8",
-            "1200" | "utf16" | "utf16le" | "ucs2" => "utf-16le",
+            "utf16" | "ucs2" => return Some(TextEncoding::MarkedUtf16),
+            "1200" | "utf16le" => "utf-16le",
             "1201" | "utf16be" => "utf-16be",
             "ansi" | "usascii" | "28591" => "windows-1252",
             "latin7" => "iso-8859-13",
@@ -83,7 +86,8 @@ impl TextEncoding {
 
     /// Whether ordinary text has zero bytes in this encoding.
     pub(super) fn is_utf16(self) -> bool {
-        [UTF_16LE, UTF_16BE].map(TextEncoding::Standard).contains(&self)
+        self == TextEncoding::MarkedUtf16
+            || [UTF_16LE, UTF_16BE].map(TextEncoding::Standard).contains(&self)
     }
 }
 
@@ -100,7 +104,6 @@ pub(super) fn as_utf8(
     let mut stated = named;
     if let Some((encoding, mark_bytes)) = Encoding::for_bom(start) {
         let marked = TextEncoding::Standard(encoding);
-        // The name UTF-16 does not say the order of the bytes.
         if named.is_some_and(|named| named != marked && !(named.is_utf16() && marked.is_utf16())) {
             let name = encoding.name();
             remarks.add(format!("its byte order mark says {name}, so --encoding is not used"));
@@ -125,6 +128,10 @@ pub(super) fn as_utf8(
             Decoding::Standard(Box::new(encoding.new_decoder_without_bom_handling()))
         }
         Some(TextEncoding::Dos(characters)) => Decoding::Dos(characters.chars().collect()),
+        Some(TextEncoding::MarkedUtf16) => {
+            let reason = "line 1 has no byte order mark; use --encoding utf-16le or utf-16be";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
     };
     let source = BufReader::with_capacity(CHUNK_BYTES, source);
     Ok(Box::new(DecodedText { source, decoding, text: Cursor::default(), line_ends: [0; 2] }))
@@ -241,7 +248,7 @@ mod tests {
         for (names, bytes, text) in [
             ("latin-1 Latin_1 ISO8859-1 iso_8859_1 cp1252 win1252 1252 ANSI", &b"\xe9"[..], "é"),
             ("utf-8-sig utf_8_sig UTF8 utf8mb4 cp65001", b"\xef\xbb\xbf\xc3\xa9", "é"),
-            ("utf_16_le utf16 cp1200", b"\xe9\0", "é"),
+            ("utf_16_le utf16le cp1200", b"\xe9\0", "é"),
             ("utf-16-be", b"\0\xe9", "é"),
             ("cp437 IBM437 437", b"a\x81\x9b\xff", "aü¢\u{a0}"),
             ("cp850 oem-850", b"\x9b\xe1", "øß"),
@@ -308,6 +315,7 @@ mod tests {
         for (bytes, name, valid, reason) in [
             (&b"\xc3\xab\n\xe6\x9d"[..], None, "ë\n", "line 2 is not valid UTF-8"),
             (b"\x93\x8c\n\x93\n", Some("sjis"), "東\n", "line 2 is not valid Shift_JIS"),
+            (b"\0a\0\n", Some("UTF-16"), "", "line 1 has no byte order mark"),
             (b"\xff\xfea\0\0\xd8a\0", None, "a", "line 1 is not valid UTF-16LE"),
         ] {
             for cut in 0..bytes.len() {
