@@ -3,6 +3,7 @@
 //! Such a node does not know whether an earlier attempt was applied, so it must not answer
 //! `not_applied`. In gRPC the key is a field of the message, and a node refuses a stranger, or a
 //! request too many, before it decodes that. So the key is looked for in the bytes as they pass.
+//! A commit has no mark for a retry, so each one counts as a retry.
 //!
 //! Invariant: only the key of a request is kept, so a refused caller cannot fill the memory.
 
@@ -12,6 +13,8 @@ use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use psdb::Outcome;
+use psdb::internal::protocol::Operation;
+use psdb::internal::wire::methods::operation_of;
 use psdb::internal::wire::status::outcome_of;
 use psdb::proto::v1;
 use tokio::sync::oneshot;
@@ -20,6 +23,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use crate::answer_end::{self, NextFrame, WatchedBody, Watcher, code_in};
+use crate::web::key_field;
 
 /// How long a refusal waits for the first message. Without it, the outcome is unknown.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,9 +37,13 @@ const NUMBER_BYTES: usize = 10;
 /// The status of a write with an idempotency key. A proxy repeats a write after a failure without
 /// marking it as a retry, so a `retryable` error is in doubt also without that mark.
 pub(crate) fn of_keyed(status: Status, is_retry: bool) -> Status {
+    if may_be_unread(&status, is_retry) { with_unknown_outcome(status) } else { status }
+}
+
+/// The same failure of a write of which an earlier attempt may have been applied.
+pub(crate) fn with_unknown_outcome(status: Status) -> Status {
     let mut details = status.get_error_details();
-    let is_unread = may_be_unread(&status, is_retry);
-    let Some(mut info) = details.error_info().filter(|_| is_unread).cloned() else { return status };
+    let Some(mut info) = details.error_info().cloned() else { return status };
 
     info.metadata.insert("outcome".into(), Outcome::Unknown.as_str().into());
     details.set_error_info(info.reason, info.domain, info.metadata);
@@ -49,15 +57,37 @@ fn may_be_unread(status: &Status, is_retry: bool) -> bool {
         && (status.get_details_retry_info().is_some() || (is_retry && is_denied))
 }
 
-/// Passes a call of gRPC to `next`, and corrects the outcome of its failure. `field` is the number
-/// of the `request_id` in its messages.
+/// How a call of gRPC refers to earlier attempts.
+#[derive(Clone, Copy)]
+pub(crate) enum Repeatable {
+    /// Its messages may have a `request_id`, in the field with this number.
+    ByKey(u32),
+    /// It is a commit. Once it is read, its service knows the outcome.
+    Always,
+}
+
+impl Repeatable {
+    /// `None` for a method whose failure is only about the call itself.
+    pub(crate) fn of(path: &str) -> Option<Repeatable> {
+        match operation_of(path)? {
+            Operation::Commit => Some(Repeatable::Always),
+            _ => key_field(path).map(Repeatable::ByKey),
+        }
+    }
+}
+
+/// Passes a call of gRPC to `next`, and corrects the outcome of its failure.
 pub(crate) async fn answer<F: Future<Output = Response<Body>>>(
-    field: u32,
+    repeatable: Repeatable,
     request: Request<Body>,
     next: impl FnOnce(Request<Body>) -> F,
 ) -> Response<Body> {
     let (to_answer, scanned) = oneshot::channel();
-    let watcher = Scanning(Some((KeyScan::new(field), to_answer)));
+    let scan = match repeatable {
+        Repeatable::ByKey(field) => KeyScan::new(field),
+        Repeatable::Always => KeyScan::default(),
+    };
+    let watcher = Scanning(Some((scan, to_answer)));
     let mut answer = next(request.map(|body| Body::new(WatchedBody { body, watcher }))).await;
 
     let mut correction = Correction(scanned);
@@ -66,7 +96,9 @@ pub(crate) async fn answer<F: Future<Output = Response<Body>>>(
     }
 
     if let Ok((mut scan, mut rest)) = correction.0.try_recv() {
-        let _late = tokio::time::timeout(MESSAGE_TIMEOUT, scan.read_message(&mut rest)).await;
+        if let Repeatable::ByKey(_) = repeatable {
+            let _late = tokio::time::timeout(MESSAGE_TIMEOUT, scan.read_message(&mut rest)).await;
+        }
         scan.correct(answer.headers_mut());
     }
     answer
@@ -117,7 +149,7 @@ impl Watcher for Correction {
 /// Finds the keys in the messages of a request, whatever pieces they arrive in.
 #[derive(Default)]
 struct KeyScan {
-    /// The tag of the field with the key.
+    /// The tag of the field with the key. No field has the tag 0.
     key_tag: u64,
     /// The bytes of the present message that are still to come.
     message_bytes: usize,
@@ -146,6 +178,7 @@ impl KeyScan {
         }
     }
 
+    /// A message that has not passed may be a retry.
     fn correct(&self, headers: &mut HeaderMap) {
         let is_retry = self.is_retry || !self.has_message;
         if let Some(status) = doubtful_status(headers).filter(|_| self.has_key || is_retry) {

@@ -59,6 +59,11 @@ fn given(id: &str) -> Result<&str, Status> {
     Ok(id)
 }
 
+/// The status of an error that says nothing about the transaction.
+fn in_doubt(error: Error) -> Status {
+    failed(error.unsettled())
+}
+
 #[tonic::async_trait]
 impl TransactionService for Api {
     async fn execute_batch(
@@ -107,8 +112,9 @@ impl TransactionService for Api {
         permit.note_transaction(id);
         permit.describe(Operation::Commit, "").await;
 
-        let owner = permit.owner().await.map_err(failed)?;
-        let check = permit.checker().await.map_err(failed)?;
+        // An earlier call may have committed it.
+        let owner = permit.owner().await.map_err(in_doubt)?;
+        let check = permit.checker().await.map_err(in_doubt)?;
         self.transactions.commit(owner, id, check).await.map_err(failed)?;
         Ok(Response::new(v1::CommitTransactionResponse {}))
     }
@@ -134,9 +140,7 @@ impl TransactionService for Api {
         let client = self.admit(&request).await?;
         let name = request.into_inner().request_id.unwrap_or_default();
         let name = key_of(&name).map_err(failed)?.name();
-        // An error here says nothing about the transaction.
-        let unknown = |error: Error| failed(error.unsettled());
-        let outcome = match client.transaction_outcome(name).await.map_err(unknown)? {
+        let outcome = match client.transaction_outcome(name).await.map_err(in_doubt)? {
             TransactionOutcome::Committed => v1::TransactionOutcome::Committed,
             TransactionOutcome::Aborted => v1::TransactionOutcome::Aborted,
         };

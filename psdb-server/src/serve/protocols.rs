@@ -12,9 +12,10 @@ use http::{Method, Request, Response, StatusCode, Version};
 use tonic::body::Body;
 
 use super::GrpcServices;
+use crate::answer_end;
+use crate::keyed_calls::{self, Repeatable};
 use crate::tls::RemoteCaller;
-use crate::web::{HttpFrontEnd, key_field};
-use crate::{answer_end, keyed_calls};
+use crate::web::HttpFrontEnd;
 
 /// What a port serves.
 pub(super) enum Protocols {
@@ -29,9 +30,9 @@ impl Protocols {
     pub(super) async fn answer(&self, request: Request<Body>) -> Response<Body> {
         match self {
             Protocols::Grpc(grpc, _) | Protocols::Both(grpc, _) if is_grpc(&request) => {
-                match key_field(request.uri().path()) {
-                    Some(field) => {
-                        Box::pin(keyed_calls::answer(field, request, |it| grpc.answer(it))).await
+                match Repeatable::of(request.uri().path()) {
+                    Some(how) => {
+                        Box::pin(keyed_calls::answer(how, request, |it| grpc.answer(it))).await
                     }
                     None => grpc.answer(request).await,
                 }

@@ -34,6 +34,7 @@ use super::tags::{Preconditions, Tags};
 use super::to_proto::{self, FieldMistake};
 use super::{JSON, accept, to_json};
 use crate::api::WholeAnswer;
+use crate::keyed_calls::with_unknown_outcome;
 
 /// The bytes before each message of gRPC: a flag, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -319,7 +320,9 @@ impl Draft {
                     | Operation::AbortResharding
             ) {
                 let reason = "this route takes no Idempotency-Key, since a retry would run again";
-                return Err(HttpRefusal::INVALID.status(reason));
+                let refusal = HttpRefusal::INVALID.status(reason);
+                let is_retry = headers.contains_key("idempotency-age");
+                return Err(if is_retry { with_unknown_outcome(refusal) } else { refusal });
             }
             return Ok(());
         };

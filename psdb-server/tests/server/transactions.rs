@@ -274,6 +274,8 @@ async fn a_transaction_needs_its_user_its_node_and_its_rights_until_the_commit()
     let left = bob.begin().await;
     bob.order(&left).await.expect("it is open");
     shop.root.change_access(AccessChange::DeleteUser { name: "bob".into() }).await.expect("exists");
+    // The node does not look at the transaction of a stranger, so it may be committed.
+    check_failure(bob.commit(&left).await, "UNAUTHENTICATED", "unknown");
     let new_bob = User { token: create_user(&shop.root, "bob", "write").await, ..bob.clone() };
     check_failure(new_bob.commit(&left).await, "TRANSACTION_ENDED", "unknown");
     assert_eq!(shop.state().await, (json!(4), 1));

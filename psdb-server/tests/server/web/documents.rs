@@ -125,9 +125,12 @@ async fn a_write_with_a_key_is_applied_once_and_a_transaction_whole() {
     }
     assert_eq!(web.count().await, 2);
 
-    let keyed = [JSON, "Idempotency-Key: r"];
-    let refused = web.send("POST DB/resharding", &keyed, r#"{"shards": 1}"#).await;
-    assert_eq!(refused.end(), "400 INVALID_REQUEST");
+    let retry = [JSON, "Idempotency-Key: r", "Idempotency-Age: 1"];
+    for (headers, outcome) in [(&retry[..2], "not_applied"), (&retry[..], "unknown")] {
+        let refused = web.send("POST DB/resharding", headers, r#"{"shards": 1}"#).await;
+        assert_eq!(refused.end(), "400 INVALID_REQUEST");
+        assert_eq!(refused.last()["error"]["outcome"], outcome);
+    }
 }
 
 #[tokio::test]
