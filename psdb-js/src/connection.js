@@ -36,6 +36,8 @@ const UNSEEN = ["UNAUTHENTICATED", "PERMISSION_DENIED", "UNAVAILABLE", "DEADLINE
 
 export class Connection {
   #next = 0;
+  /** The places of the nodes whose certificates were refused at the last attempt. */
+  #untrusted = new Set();
 
   /**
    * @param {readonly string[]} urls
@@ -136,7 +138,9 @@ export class Connection {
     };
     try {
       listen(silenceMillis.first);
-      for await (const line of lines(await send(url, request), () => listen())) {
+      const response = await send(url, request);
+      this.#untrusted.delete(place);
+      for await (const line of lines(response, () => listen())) {
         clearTimeout(timer);
         signal?.throwIfAborted();
         const answer = read(line);
@@ -146,12 +150,25 @@ export class Connection {
       }
     } catch (error) {
       signal?.throwIfAborted();
-      if (error instanceof PsdbError && error.retryable)
-        this.#next = (place + 1) % this.urls.length;
+      if (error instanceof PsdbError && error.retryable) this.#passOver(place, error);
       throw error;
     } finally {
       clearTimeout(timer);
     }
+  }
+
+  /**
+   * Turns to the next node. The error is final if no node has a certificate that is trusted.
+   * @param {number} place
+   * @param {PsdbError} error
+   */
+  #passOver(place, error) {
+    this.#next = (place + 1) % this.urls.length;
+    if (error.code === "UNAUTHENTICATED") this.#untrusted.add(place);
+    else this.#untrusted.delete(place);
+    if (this.#untrusted.size < this.urls.length) return;
+    error.retryable = false;
+    this.#untrusted.clear();
   }
 
   /**

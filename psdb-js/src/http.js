@@ -5,9 +5,7 @@
 /** @typedef {import("./index.js").PsdbError} Declared */
 
 /** The codes with which Node.js refuses the certificate of a server. */
-const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY_LEAF_SIGNATURE/;
-/** Those of them that are about one node. All nodes have the same authority. */
-const OF_ONE_NODE = /EXPIRED|NOT_YET_VALID|ALTNAME/;
+const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY_LEAF_SIGNATURE|INVALID_PURPOSE|INVALID_CA/;
 
 /** @implements {Declared} */
 export class PsdbError extends Error {
@@ -44,9 +42,9 @@ export async function send(url, request) {
       const message =
         `The certificate of PSDB is not trusted: ${cause.message}. Name the cluster's ca.pem in ` +
         "NODE_EXTRA_CA_CERTS, and use an address that the certificate has.";
-      const retryable = OF_ONE_NODE.test(cause.code);
+      // Another node may have a good one.
       const code = "UNAUTHENTICATED";
-      throw new PsdbError({ message, code, outcome: "not_applied", retryable, cause });
+      throw new PsdbError({ message, code, outcome: "not_applied", retryable: true, cause });
     }
     const message = "PSDB does not answer. Check that it is running.";
     throw new PsdbError({ message, retryable: true, cause });

@@ -115,6 +115,7 @@ test("as it stands, the proxy has TLS on both sides and serves only users", asyn
   const nodes = [`https://127.0.0.2:${misnamed.address().port}`, proxy.origin];
   const client = connect(nodes, { token: JSON.parse(login).token });
   await assert.rejects(client.database("missing").get("a"), { reason: "DATABASE_NOT_FOUND" });
+  await assert.rejects(connect([nodes[0], nodes[0]]).database("films").insert({}), refusal);
 });
 
 test("a node on loopback without users refuses the proxy's callers from other machines", async () => {
