@@ -18,7 +18,7 @@ import pydantic
 import pytest
 import typing_extensions
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, field_validator, model_validator
-from pydantic.alias_generators import to_camel
+from pydantic.alias_generators import to_camel, to_pascal
 
 
 class TextFirst(BaseModel):
@@ -1063,6 +1063,9 @@ def test_lambdas_and_reading_agree_with_pydantic_on_a_plain_class(raw, places, b
     outers, every = raw.with_model(model), {"N": 1, "M": 2, "n": 3, "p": [4]}
     raw.create_index("inner.n")
 
+    def equal_to(value):
+        return lambda o: o.inner.n == value
+
     for size in range(len(every) + 1):
         for inner in map(dict, itertools.combinations(every.items(), size)):
             id = raw.insert({"inner": inner})
@@ -1075,7 +1078,7 @@ def test_lambdas_and_reading_agree_with_pydantic_on_a_plain_class(raw, places, b
                 expected = inner.get("n", expected)
                 assert outers.get(id).inner.n == expected
                 assert list(outers.find(select=lambda o: o.inner.n)) == [expected]
-                assert outers.count(lambda o: o.inner.n == expected) == 1
+                assert outers.count(equal_to(expected)) == 1
             raw.delete(id)
 
 
@@ -1102,3 +1105,106 @@ def test_aliases_of_a_plain_class_that_would_miss_values_are_refused(raw):
     pair = make_dataclass("Pair", [("a", Annotated[int, Field(alias="b")]), ("b", int)])
     with pytest.raises(psdb.InvalidValue, match="another of its fields"):
         raw.with_model(pydantic.create_model("Outer", inner=(pair, ...)))
+
+
+@pytest.mark.parametrize("outer", [None, to_camel])
+@pytest.mark.parametrize("inner", [None, to_camel, to_pascal])
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_plain_class_has_the_aliases_of_the_nearest_model(raw, outer, inner, order, is_wrapped):
+    class Guest(BaseModel, alias_generator=inner):
+        flags: Flags
+
+        if is_wrapped:
+
+            @model_validator(mode="wrap")
+            @classmethod
+            def _passed_on(cls, value, handler):
+                return handler(value)
+
+    both = dict([("own", (Flags, ...)), ("guest", (Guest, ...))][::order])
+    config = pydantic.ConfigDict(alias_generator=outer)
+    model = pydantic.create_model("Host", __config__=config, **both)
+    hosts, guest = raw.with_model(model), Guest.model_construct(flags=Flags(True))
+
+    stored = raw.get(hosts.insert(model.model_construct(own=Flags(True), guest=guest)))
+    assert [stored["own"], *stored["guest"].values()] == [{"is_admin": True}] * 2
+    read = hosts.get(stored["_id"])
+    assert read.own == read.guest.flags == Flags(True)
+
+    own, other = ((it or str) for it in (outer, inner))
+    raw.insert({"own": {own("is_admin"): True}, "guest": {other("flags"): {other("is_admin"): 1}}})
+    assert hosts.count(lambda h: h.own.is_admin and h.guest.flags.is_admin) == 2
+
+
+class Branch(typing_extensions.TypedDict, total=False):
+    zip_code: Annotated[str, Field(validation_alias=AliasChoices("zipCode", AliasPath("z", 0)))]
+    all_flags: list[Flags]
+    sub_branches: list[Branch]
+
+
+class Bank(BaseModel, alias_generator=to_camel):
+    main: Branch
+    either: Branch | str = ""
+    plot: Plot | str = ""
+    by_city: dict[str, list[Branch]] = {}
+
+
+NO_FLAGS = Flags()
+WHOLE_USES = [
+    lambda b: "zip_code" in b.main,
+    lambda b: "zipCode" not in b.main and b.main.get("zipCode") is None,
+    lambda b: (b.main["all_flags"][0] or NO_FLAGS).is_admin,
+    lambda b: sorted(b.main.keys()) == ["all_flags", "sub_branches", "zip_code"],
+    lambda b: {k: v for k, v in b.main.items() if k == "zip_code"} == {"zip_code": "X"},
+    lambda b: dict(b.main).get("zip_code") == "X",
+    lambda b: b.main["sub_branches"] == [{"sub_branches": [{"zip_code": "Y"}]}],
+    lambda b: b.main.get("sub_branches", [])[0]["sub_branches"][0] == {"zip_code": "Y"},
+    lambda b: b.main["all_flags"][0].is_admin,
+    lambda b: b.either.get("zip_code") == "E" and b.plot.zip_code == 7,
+    lambda b: [list(it) for it in b.by_city["zipCode"]] == [["zip_code"]],
+]
+
+
+@pytest.mark.parametrize("test", WHOLE_USES)
+def test_lambdas_see_a_typed_dict_with_aliases_as_it_is_read(raw, test):
+    inner = [{"subBranches": [{"z": ["Y"]}]}]
+    main = {"zipCode": "X", "allFlags": [{"isAdmin": True}], "subBranches": inner}
+    given = {"main": main, "either": {"zipCode": "E"}, "plot": {"zipCode": 7}}
+    given["byCity"] = {"zipCode": [{"zipCode": "C"}]}
+    bank, banks = Bank.model_validate(given), raw.with_model(Bank)
+    assert test(bank)
+
+    assert [banks.get(id) for id in (raw.insert(given), banks.insert(bank))] == [bank] * 2
+    assert banks.count(test) == 2
+    assert list(banks.find(select="either.zip_code")) == ["E"] * 2
+    banks.set_rule("as read", test)
+    raw.insert(given)
+
+
+class Shop(BaseModel, alias_generator=to_camel):
+    main_flags: Flags = Flags()
+    notes: Notes = {}
+    renamed: Renamed | None = None
+
+
+def test_unset_removes_a_nested_field_under_all_its_names(raw):
+    shops = raw.with_model(Shop)
+    given = {"mainFlags": {"isAdmin": True}, "notes": {"lastSeen": 1}, "renamed": {"zipCode": 1}}
+    id = raw.insert(given)
+    shops.update(id, {}, unset=["main_flags.is_admin", "notes.last_seen", "renamed.zip_code"])
+    assert [raw.get(id)[name] for name in given] == [{}] * 3
+
+
+def test_an_index_serves_an_entry_of_a_typed_dict_with_aliases(psdb_client):
+    shops = psdb_client.create("shops", model=Shop, index=["notes.last_seen"], deny_full_scan=True)
+    shops.insert(Shop(notes={"lastSeen": 1}))
+    psdb_client["shops"].insert({"notes": {"lastSeen": 1}})
+    assert shops.count(lambda s: s.notes["last_seen"] == 1) == 2
+
+
+def test_a_plain_dataclass_may_have_its_default_in_a_field_of_pydantic(raw):
+    count = make_dataclass("Count", [("n", int, Field(5, alias="N"))])
+    outers = raw.with_model(pydantic.create_model("Outer", inner=(count, ...)))
+    raw.insert_many([{"inner": {}}, {"inner": {"N": 5}}])
+    assert [it.inner.n for it in outers.find(lambda o: o.inner.n == 5)] == [5, 5]

@@ -20,8 +20,15 @@ from ._lambdas import (
     translate_step,
 )
 from ._lambdas.parameters import sent_parameters
-from ._model_checks import check_patch_alone, converted_document, traits
-from ._names import ANY_VALUE, stored_instead, stored_path, unseen_values, with_stored_names
+from ._model_checks import check_patch_alone, converted_document
+from ._names import (
+    ANY_VALUE,
+    spellings,
+    stored_instead,
+    stored_path,
+    unseen_values,
+    with_stored_names,
+)
 from ._native import known_text, path_names, path_texts, stored
 from ._values import own_time_text
 
@@ -303,6 +310,5 @@ def change(
 def _removed(path: str, model: type | None) -> list[str]:
     """The paths to remove for one. A field of a model would be read from its aliases otherwise."""
     path = stored_path(model, path, warns=False)
-    first, *inner = path_names(path) if model else [path]
-    names = traits(model).names.get(first) if model and not inner else None
-    return [path_texts([name])[0] for name in names] if names else [path]
+    others = spellings(model, path_names(path))[1:] if model else []
+    return [path, *(path_texts(names)[0] for names in others)]

@@ -24,7 +24,7 @@ from typing import Any, NamedTuple, TypeVar
 from . import _pydantic
 from ._errors import InvalidValue
 from ._native import stored as stored_form
-from ._pydantic import Place, is_validated
+from ._pydantic import Place, is_field_info, is_root, is_validated
 from ._values import OWN_FIELDS, is_a, is_array, is_dataclass, is_pydantic, plain, stored_names
 
 T = TypeVar("T")
@@ -122,8 +122,7 @@ def read_field(model: Any, name: str, value: Any) -> Any:
 
 def is_model(cls: object) -> bool:
     """Whether the instances of `cls` are stored as objects with known fields."""
-    is_root = is_a(cls, "pydantic.root_model", "RootModel")
-    return is_dataclass(cls) or is_typed_dict(cls) or (is_pydantic(cls) and not is_root)
+    return is_dataclass(cls) or is_typed_dict(cls) or (is_pydantic(cls) and not is_root(cls))
 
 
 def is_typed_dict(cls: object) -> bool:
@@ -151,8 +150,7 @@ def fields(model: Any, owner: Any = None) -> dict[str, Field]:
         found, owner = {}, model if _pydantic.inner_aliases(model) else None
         for name, stored in stored_names(model).items():
             it = _pydantic.field_info(model, name)
-            is_computed = it.is_required() or it.default_factory
-            default = _empty(it.default_factory) if is_computed else it.default
+            default: Any = _default_of(it)
             annotation, places = hints.get(name, it.annotation), _places(model, name, stored)
             is_spare = (name,) not in (*places, (stored,)) and name not in stored_names(
                 model
@@ -171,6 +169,8 @@ def fields(model: Any, owner: Any = None) -> dict[str, Field]:
         has_value = it.default is not dataclasses.MISSING
         is_required = it.init and not has_value and it.default_factory is dataclasses.MISSING
         default = it.default if has_value else _empty(it.default_factory)
+        if is_field_info(default):
+            is_required, default = default.is_required(), _default_of(default)
         found[it.name] = Field(it.name, hints[it.name], is_required, default)
     return found
 
@@ -235,6 +235,11 @@ def _with_spares(field: Field, places: tuple[Place, ...]) -> Field:
     own = (field.stored_name,)
     preferred = places[: places.index(own)] if own in places else places
     return field._replace(spares=tuple(it for it in places if it != own), preferred=preferred)
+
+
+def _default_of(info: Any) -> Any:
+    is_computed = info.is_required() or info.default_factory
+    return _empty(info.default_factory) if is_computed else info.default
 
 
 def _empty(factory: Any) -> Any:
@@ -449,6 +454,7 @@ def _record(model: Any) -> Read:
     """Reads a dataclass or a TypedDict."""
     declared = getattr(model, "__dataclass_fields__", {})
     set_later = [name for name, field in declared.items() if not field.init]
+    infos = {name: it.default for name, it in declared.items() if is_field_info(it.default)}
 
     def read(value: Any) -> Any:
         if not isinstance(value, dict):
@@ -462,6 +468,8 @@ def _record(model: Any) -> Read:
                 found[name] = None  # A nested dataclass is stored without it.
             elif is_required:
                 raise _Mismatch("is missing", name)
+            elif name in infos:
+                found[name] = infos[name].get_default(call_default_factory=True)
 
         later = [(name, found.pop(name)) for name in set_later if name in found]
         try:
@@ -669,7 +677,10 @@ def _is_foreign(field: Field, seen: set[object]) -> bool:
         if not is_model(cls) or cls in seen:
             continue
         seen.add(cls)
-        if is_validated(cls) and (_renamed_fields(cls) or _pydantic.inner_aliases(cls)):
+        # Within its owner, a model may get the aliases of that for a plain class that both have.
+        if is_validated(cls) and (
+            field.owner or _renamed_fields(cls) or _pydantic.inner_aliases(cls)
+        ):
             return True
         if is_dataclass(cls) and not all(it.init for it in dataclasses.fields(cls)):
             return True

@@ -16,12 +16,16 @@ from ._errors import FieldWarning, InvalidValue
 from ._models import NO_DEFAULT, Field, fields, is_model, parts_of
 from ._native import path_names, path_texts
 from ._native import stored as stored_form
-from ._pydantic import extra, sees_document
+from ._pydantic import Place, extra, is_validated, sees_document
 from ._values import OWN_FIELDS
 from ._warnings import warn
 
 #: For each layout: by name its stored name and the number of its layout, and the number for others.
 Table = list[tuple[dict[str, tuple[str, int | None]], int | None]]
+
+#: For each layout: the name, the places and the layout of each field; all names that these read;
+#: and the layout of the values under other names.
+SpareTable = list[tuple[list[tuple[str, list[Place], int | None]], list[str], int | None]]
 
 #: Stands for all values.
 ANY_VALUE = object()
@@ -160,12 +164,24 @@ def spare_names(
             yield inner._replace(path=[it.stored_name, *inner.path])
 
 
+def spellings(annotation: Any, names: list[str], owner: Any = None) -> list[list[str]]:
+    """A path of stored names, and the others from which a model would read the same field."""
+    if not names:
+        return [[]]
+    found = [names]
+    for model, it in _fields_at(annotation, names, owner):
+        taken = OWN_FIELDS | {other.stored_name for _, other in _fields_at(model, [], None)}
+        places = (at for at in it.places + it.spares if at[0] not in taken)
+        others = [list(map(str, at)) for at in places if all(type(step) is str for step in at)]
+        inner = spellings(it.annotation, names[1:], it.owner)
+        found += [first + rest for first in [names[:1], *others] for rest in inner]
+    return list(map(list, dict.fromkeys(map(tuple, found))))
+
+
 def may_be_elsewhere(annotation: Any, names: list[str], owner: Any = None) -> bool:
     """Whether a model may read a path of stored names from a spare name, or by a validator."""
     return bool(names) and any(
-        it.spares
-        or sees_document(model)
-        or may_be_elsewhere(it.annotation, names[1:], it.owner)
+        it.spares or sees_document(model) or may_be_elsewhere(it.annotation, names[1:], it.owner)
         for model, it in _fields_at(annotation, names, owner)
     )
 
@@ -225,6 +241,30 @@ def alias_table(model: type) -> Table:
         for inside in layouts  # It grows meanwhile.
     ]
     has_aliases = any(name != stored for known, _ in table for name, (stored, _) in known.items())
+    return table if has_aliases else []
+
+
+def spare_table(annotation: Any, owner: Any) -> SpareTable:
+    """As `alias_table`, for the plain classes in a field that has this owner."""
+    layouts: list[list[tuple[Any, tuple[Any, ...]]]] = []
+
+    def number(annotation: Any) -> int | None:
+        plain = [it for it in _objects(annotation, 0) if not is_validated(it[0])]
+        if plain and plain not in layouts:
+            layouts.append(plain)
+        return layouts.index(plain) if plain else None
+
+    number(annotation)
+    table: SpareTable = []
+    for options in layouts:  # It grows meanwhile.
+        own = [it for cls, _ in options if is_model(cls) for it in fields(cls, owner).values()]
+        known = [
+            (it.stored_name, [(it.stored_name,), *it.spares], number(it.annotation)) for it in own
+        ]
+        items = [it[1] for cls, it in options if cls is dict and len(it) == 2]
+        read = sorted({str(place[0]) for _, places, _ in known for place in places})
+        table.append((known, read, number(items[0]) if items else None))
+    has_aliases = any(places[1:] for known, _, _ in table for _, places, _ in known)
     return table if has_aliases else []
 
 

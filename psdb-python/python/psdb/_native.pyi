@@ -86,7 +86,7 @@ class Databases:
         self,
         name: str,
         indexes: builtins.list[builtins.list[_Text]],
-        unique: builtins.list[builtins.list[_Text]],
+        unique: builtins.list[tuple[str | None, builtins.list[_Text]]],
         shards: int | None,
         deny_full_scan: bool,
         exist_ok: bool,

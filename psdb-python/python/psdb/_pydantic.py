@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from ._errors import InvalidValue
-from ._values import is_dataclass, is_pydantic
+from ._values import is_a, is_dataclass, is_pydantic
 
 #: The names and positions that lead to a value. The first is the name of a field.
 Place: TypeAlias = tuple[str | int, ...]
@@ -34,6 +34,16 @@ def is_validated(cls: Any) -> bool:
     if is_dataclass(cls) and "__pydantic_fields__" in vars(cls):
         return all(it.init for it in dataclasses.fields(cls))
     return is_pydantic(cls)
+
+
+def is_root(cls: object) -> bool:
+    """Whether it is a `RootModel`, which is stored as its one value."""
+    return is_a(cls, "pydantic.root_model", "RootModel")
+
+
+def is_field_info(default: object) -> bool:
+    """Whether the default of a plain dataclass is a `Field(...)`, which has the real one."""
+    return is_a(type(default), "pydantic.fields", "FieldInfo")
 
 
 def field_info(model: Any, name: str) -> Any:
@@ -83,11 +93,8 @@ def inner_aliases(model: Any) -> dict[tuple[type, str], tuple[Place, ...]]:
     found: dict[tuple[type, str], tuple[Place, ...]] = {}
     if config(model).get("validate_by_alias") is False:
         return found
-    for it in _schemas(model.__pydantic_core_schema__):
-        cls = it.get("cls")
-        if not cls or it.get("type") not in ("dataclass", "typed-dict") or is_validated(cls):
-            continue
-        known = _fields_in(it)
+    for it in _plain_classes(model):
+        cls, known = it["cls"], _fields_in(it)
         for name, field in known.items():
             places = _places_in(field.get("validation_alias") or name)
             if _is_by_name({**config(model), **it.get("config", {})}) and (name,) not in places:
@@ -101,9 +108,12 @@ def inner_aliases(model: Any) -> dict[tuple[type, str], tuple[Place, ...]]:
                     f"the field {name!r} of {cls.__name__} has the alias {taken[0]!r}, under which "
                     "another of its fields is stored; make that class a model of pydantic"
                 )
-            if places != [(name,)]:
-                found[cls, name] = tuple(places)
-    return found
+            if found.setdefault((cls, name), tuple(places)) != tuple(places):
+                raise InvalidValue(
+                    f"{model.__name__} reads the field {name!r} of {cls.__name__} under different "
+                    "aliases in two places; make that class a model of pydantic"
+                )
+    return {key: places for key, places in found.items() if places != ((key[1],),)}
 
 
 def value_at(value: Any, place: Place) -> list[Any]:
@@ -180,6 +190,27 @@ def field_validator(model: Any, name: str) -> Callable[[Any], Any]:
     schema = {"type": "definitions", "schema": known[name]["schema"], "definitions": definitions}
     validator: Any = sys.modules["pydantic_core"].SchemaValidator(schema, own.get("config"))
     return lambda value: validator.validate_python(value)
+
+
+def _plain_classes(model: Any) -> Iterator[dict[str, Any]]:
+    """The schemas of the plain classes in a model. One in a nested model has other aliases."""
+    whole = model.__pydantic_core_schema__
+    unvisited = {it["ref"]: it for it in _schemas(whole) if isinstance(it.get("ref"), str)}
+    waiting = [whole["schema"] if whole["type"] == "definitions" else whole]
+    while waiting:
+        part = waiting.pop()
+        if isinstance(part, list | tuple):
+            waiting += part
+        if not isinstance(part, dict):
+            continue
+
+        kind, cls = part.get("type"), part.get("cls")
+        if kind == "definition-ref":
+            waiting.append(unvisited.pop(part["schema_ref"], None))
+        elif cls is model or not is_validated(cls) or is_root(cls):
+            waiting += part.values()
+            if cls and kind in ("dataclass", "typed-dict") and not is_validated(cls):
+                yield part
 
 
 def _places_in(alias: Any) -> list[Place]:

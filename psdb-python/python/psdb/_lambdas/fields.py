@@ -13,7 +13,7 @@ import math
 from typing import Any
 
 from .._models import NO_DEFAULT, Field, fields, is_model, is_typed_dict
-from .._names import layout, stored_names
+from .._names import layout, spare_table, stored_names
 from .._native import path_texts
 from .._pydantic import Place, extra, sees_document
 from .._values import OWN_FIELDS, OWN_TIMES
@@ -22,6 +22,16 @@ from . import shapes
 from .refusal import Refusal
 from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
 from .terms import Encode, Parameter, Term
+
+# Takes itself, a value and a place. Returns the value there in a list, which may be empty.
+_AT = """lambda g, v, p: [v] if not p else g(g, v[p[0]], p[1:]) if type(v) is dict and p[0] in v
+    or type(v) is list and type(p[0]) is int and -len(v) <= p[0] < len(v) else []"""
+# Takes itself, `_AT`, a `spare_table`, a value, and the number of its layout.
+_STORED_NAMES = """lambda f, g, t, v, m: v if m is None or type(v) not in (list, dict)
+    else [f(f, g, t, x, m) for x in v] if type(v) is list
+    else {k: f(f, g, t, x, i) for k, x, i in
+    [(k, x, i) for k, a, i in t[m][0] for x in [y for p in a for y in g(g, v, p)][:1]]
+    + [(k, x, t[m][2]) for k, x in v.items() if k not in t[m][1]]}"""
 
 
 class FieldReader:
@@ -51,6 +61,7 @@ class FieldReader:
         """Returns the value at a path in the document."""
         term, field = self._document, None
         for given in names:
+            term = self._without_aliases(term, by_name=True)
             name = added_name(term.shape, given)
             field = field_of(term.shape, name)
             key = field.stored_name if field else name
@@ -66,9 +77,30 @@ class FieldReader:
             if field and not is_own and self._has_choices(term, field):
                 text = self._path_choices(term, name, field, default)
             shape = self._shape_of(field, is_own) if field else added_field(term.shape, name)
-            term = Term(text, (shape or UNKNOWN)._replace(may_be_none=True))
+            term = Term(text, (shape or UNKNOWN)._replace(may_be_none=True), field=field)
         self.has_defaults |= bool(field and not field.is_required)
-        return term
+        return self._without_aliases(term)
+
+    def _without_aliases(self, term: Term, by_name: bool = False) -> Term:
+        """The value of a field, with stored names in the plain classes that are used as dicts.
+
+        `by_name` says that only one named field is read, which finds its aliases by itself. So do
+        the attributes of a dataclass. An index can serve both.
+        """
+        field = term.field
+        if not (field and field.owner and self._reads_spare_names):
+            return term
+        term = term._replace(field=None)
+        if _has_only_attributes(term.shape) or (by_name and is_typed_dict(term.shape.kind)):
+            return term
+
+        table = spare_table(field.annotation, field.owner)
+        if not table:
+            return term
+        self.has_defaults = True
+        arguments = f"{_STORED_NAMES}, {_AT}, {self._constant('names', table)}, {term.text}"
+        text = f"(lambda f, g, t, v: f(f, g, t, v, 0))({arguments})"
+        return term._replace(text=text)
 
     def _path_choices(self, owner: Term, name: str, field: Field, default: object) -> str:
         is_given = default is not None and default is not NO_DEFAULT
@@ -108,7 +140,8 @@ class FieldReader:
             has_default = field.default is not NO_DEFAULT
             missing = self._constant(name, field.default) if has_default else text
             text = self._first_of(owner, field, missing)
-        return Term(text, self._shape_of(field, is_own), is_own_time=self._is_own_time(owner, key))
+        shape = self._shape_of(field, is_own)
+        return Term(text, shape, is_own_time=self._is_own_time(owner, key), field=field)
 
     def _as_read(self, text: str, shape: Shape, outer: tuple[type, ...] = ()) -> str:
         """A value whose objects have just the fields of their models, so that `==` is Python's."""
@@ -127,7 +160,7 @@ class FieldReader:
         pairs = []
         for attribute, field in fields(model, shape.owner).items():
             if field.stored_name not in OWN_FIELDS:
-                read = self._field(Term(name, shape), attribute, field)
+                read = self._without_aliases(self._field(Term(name, shape), attribute, field))
                 value = self._as_read(read.text, read.shape, (*outer, model))
                 pairs.append(f"{field.stored_name!r}: {value}")
         return f"(lambda {name}: None if {name} is None else {{{', '.join(pairs)}}})({text})"
@@ -172,6 +205,13 @@ def _first_of(owner: str, places: tuple[Place, ...], missing: str) -> str:
             value = f"{value}[{step!r}]"
         choices.append(f"{value} if {' and '.join(tests)} else ")
     return f"({''.join(choices)}{missing})"
+
+
+def _has_only_attributes(shape: Shape) -> bool:
+    """Whether all objects in a value are of known classes, and none of them is a `TypedDict`."""
+    if shape.kind in (*shapes.COLLECTIONS, dict):
+        return all(map(_has_only_attributes, shape.parts))
+    return shape.kind not in (shapes.Unknown, shapes.Computed) and not is_typed_dict(shape.kind)
 
 
 def added_field(shape: Shape, name: object) -> Shape | None:

@@ -387,7 +387,10 @@ def _join_kinds(shapes: set[Shape]) -> Shape:
         detail = "fixed" if details & {"fixed", "named"} else "defaults" * ("defaults" in details)
         detail = "array" if first.kind is list and "array" in details else detail
         detail = "mixed" if details & {"naive", "mixed"} and details - {"naive", ""} else detail
-        return first._replace(parts=parts, detail=detail)
+        owners = {it.owner for it in shapes} - {None}
+        if len(owners) > 1:
+            raise Refusal("two models give this class different aliases; read each one by itself")
+        return first._replace(parts=parts, detail=detail, owner=next(iter(owners), None))
 
     if any(has_live(it, MOMENTS) for it in shapes):
         return Shape(Mixed, is_stored=False)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import ReprEnum
 from typing import Any, NamedTuple
 
-from .._models import is_model
+from .._models import Field, is_model
 from .._values import Real
 from .refusal import Refusal
 from .shapes import (
@@ -82,6 +82,8 @@ class Term(NamedTuple):
     is_plain_text: bool = False
     #: For `set(...)`: the text of its argument, whose order is defined.
     source: str | None = None
+    #: The field of a model that it reads, while plain classes in it may still have aliases.
+    field: Field | None = None
 
 
 def stored(term: Term) -> Term:

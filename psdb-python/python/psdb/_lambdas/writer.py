@@ -133,10 +133,22 @@ class Writer(FieldReader):
             text = patches.renaming(text, self._constant("names", alias_table(model)))
         return f"{head}: {text}", UNKNOWN
 
-    def _term(self, node: ast.expr, may_be_pattern: bool = False, is_owner: bool = False) -> Term:
-        """Translates an expression. Only an owner of fields keeps what is known of its fields."""
+    def _term(
+        self,
+        node: ast.expr,
+        may_be_pattern: bool = False,
+        is_owner: bool = False,
+        key: ast.expr | None = None,
+    ) -> Term:
+        """Translates an expression. Only an owner of fields keeps what is known of its fields.
+
+        `key` is that of the one entry which the caller reads.
+        """
         try:
             term = self._translate(node)
+            name = key.value if isinstance(key, ast.Constant) and term.field else None
+            by_name = isinstance(name, str) and field_of(term.shape, name) is not None
+            term = self._without_aliases(term, by_name)
             if self._is_for_index:
                 term = term._replace(is_plain_text=True)
             if node in self._results:
@@ -177,7 +189,8 @@ class Writer(FieldReader):
                     raise Refusal("a function is not a value; call it")
                 return variable
             case ast.Attribute():
-                return self._attribute(self._term(node.value, is_owner=True), node.attr)
+                owner = self._term(node.value, is_owner=True, key=ast.Constant(node.attr))
+                return self._attribute(owner, node.attr)
             case ast.Subscript():
                 return self._subscript(node)
             case ast.Call():
@@ -447,7 +460,7 @@ class Writer(FieldReader):
         return hashable(key), Term("", result, is_own_time=self._is_own_time(owner, name))
 
     def _subscript(self, node: ast.Subscript) -> Term:
-        owner = self._term(node.value, is_owner=True)
+        owner = self._term(node.value, is_owner=True, key=node.slice)
         shape = owner.shape
         if shape.kind in MOMENTS:
             raise Refusal("a time has no items; use its attributes, or its isoformat()")
@@ -464,13 +477,14 @@ class Writer(FieldReader):
             return Term(f"{owner.text}[{':'.join(texts)}]", COMPUTED if is_enum(shape) else shape)
         key, result = self._entry(owner, node.slice)
         text = f"{owner.text}[{key.text}]"
-        return result._replace(text=self._or_alias(owner, node.slice, text))
+        return self._or_alias(owner, node.slice, result._replace(text=text))
 
-    def _or_alias(self, owner: Term, key: ast.expr, text: str) -> str:
-        """Lets `text`, which reads an entry of a TypedDict, find it under its alias too."""
+    def _or_alias(self, owner: Term, key: ast.expr, entry: Term) -> Term:
+        """Lets a term that reads an entry of a TypedDict find it under its alias too."""
         name = key.value if isinstance(key, ast.Constant) and owner.shape.owner else None
         field = field_of(owner.shape, name) if isinstance(name, str) else None
-        return self._first_of(owner, field, text) if field and field.spares else text
+        text = self._first_of(owner, field, entry.text) if field and field.spares else entry.text
+        return entry._replace(text=text, field=field)
 
     def _argument(self, node: ast.expr) -> Argument:
         if isinstance(node, ast.Starred):
@@ -519,8 +533,9 @@ class Writer(FieldReader):
             is_own = method and kind is not Named and is_own_method(type(value), method)
             if kind is Foreign or is_own or (not method and kind not in (Named, Raised)):
                 raise _Placed(str(foreign_call(label(callee))))
+        key = node.args[0] if method == "get" and node.args else None
         owner = (
-            self._term(target, may_be_pattern=True, is_owner=method == "get")
+            self._term(target, may_be_pattern=True, is_owner=method == "get", key=key)
             if method or not isinstance(target, ast.Lambda)
             else None
         )
@@ -595,7 +610,7 @@ class Writer(FieldReader):
         key, result = self._entry(owner, key_node)
         text = f"{owner.text}.get({', '.join(it.text for it in (key, *defaults))})"
         shape = join([result.shape, defaults[0].shape if defaults else NONE])
-        return Term(self._or_alias(owner, key_node, text), shape, is_own_time=result.is_own_time)
+        return self._or_alias(owner, key_node, Term(text, shape, is_own_time=result.is_own_time))
 
     def _compare(self, node: ast.Compare) -> Term:
         conditions: list[str] = []
