@@ -10,7 +10,7 @@ from collections import OrderedDict
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
-from typing import Annotated, Any, NotRequired, TypedDict
+from typing import Annotated, Any, Generic, NotRequired, TypedDict, TypeVar
 
 import psdb
 import psdb.aio
@@ -1208,3 +1208,92 @@ def test_a_plain_dataclass_may_have_its_default_in_a_field_of_pydantic(raw):
     outers = raw.with_model(pydantic.create_model("Outer", inner=(count, ...)))
     raw.insert_many([{"inner": {}}, {"inner": {"N": 5}}])
     assert [it.inner.n for it in outers.find(lambda o: o.inner.n == 5)] == [5, 5]
+
+
+T = TypeVar("T")
+
+
+@dataclass
+class Line:
+    item_count: int
+    is_gift: bool = False
+    sent_at: datetime | None = None
+
+
+class Item(BaseModel, alias_generator=to_camel):
+    item_count: int
+
+
+@dataclass
+class Edit(Generic[T]):
+    new_value: T
+    old_values: list[T] = field(default_factory=list)
+
+
+class Cart(BaseModel, alias_generator=to_camel):
+    lines: list[Line] | None
+    items: list[Item] | None
+    first: Line
+    second: Line | Plot
+    line_edit: Edit[Line]
+    item_edit: Edit[Item]
+    notes_edit: Edit[Notes]
+    saved: pydantic.RootModel[list[Line]]
+
+
+LINE = Line(2, sent_at=datetime(2024, 1, 1, tzinfo=UTC))
+PLOT = Plot(7)
+
+
+@pytest.fixture
+def carts(raw):
+    """A document that is stored through the model, and the same as pydantic writes it."""
+    item = Item(itemCount=2)
+    edits = {"lineEdit": Edit(LINE, [LINE]), "itemEdit": Edit(item)}
+    edits["notesEdit"] = Edit({"last_seen": 3})
+    fields = {"lines": [LINE], "items": [item], "first": LINE, "second": PLOT}
+    cart = Cart.model_construct(**edits, **fields, saved=pydantic.RootModel[list[Line]]([LINE]))
+
+    carts = raw.with_model(Cart)
+    ids = [carts.insert(cart), raw.insert(cart.model_dump(by_alias=True, mode="json"))]
+    assert [carts.get(id).model_dump() for id in ids] == [cart.model_dump()] * 2
+    return carts
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        lambda c: sum(it.item_count for it in c.items or []),
+        lambda c: [it.is_gift for it in (c.lines if c.lines else ())],
+        lambda c: LINE in (c.lines or []),
+        lambda c: [it.item_count for it in c.lines if it == LINE],
+        lambda c: c.first == LINE,
+        lambda c: c.second == PLOT,
+        lambda c: c.line_edit.new_value.item_count + c.line_edit.old_values[0].item_count,
+        lambda c: c.line_edit.new_value == LINE,
+        lambda c: c.item_edit.new_value.item_count,
+        lambda c: c.notes_edit.new_value.get("last_seen"),
+        lambda c: [it.item_count for it in c.saved.root],
+    ],
+)
+def test_lambdas_agree_with_python_on_nested_objects_of_both_writers(carts, value):
+    assert list(carts.find(select=value)) == [value(it) for it in carts]
+
+
+def test_paths_and_patches_see_nested_objects_of_both_writers(carts):
+    assert carts.distinct("line_edit.new_value.item_count") == [2]
+    assert carts.distinct("second") == [{"zip_code": 7}]
+    carts.update_many(lambda c: True, lambda c: {"lines": [c.first, *(c.lines or [])]})
+    assert [it.lines for it in carts] == [[LINE, LINE]] * 2
+
+
+def test_a_rule_reads_a_long_list_of_plain_classes_within_its_steps(raw):
+    class Order(BaseModel, alias_generator=to_camel):
+        lines: list[Line] | None
+
+    orders = raw.with_model(Order)
+    orders.set_rule("short", lambda o: o.lines is None or o.lines and len(o.lines) <= 200)
+    orders.set_rule("counted", lambda o: all(it.item_count > 0 for it in o.lines))
+    orders.insert(Order(lines=[LINE] * 200))
+    with pytest.raises(psdb.RuleViolated):
+        raw.insert({"lines": [{"itemCount": 0}]})

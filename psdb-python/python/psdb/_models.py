@@ -130,17 +130,23 @@ def is_typed_dict(cls: object) -> bool:
     return isinstance(cls, type) and issubclass(cls, dict) and hasattr(cls, "__required_keys__")
 
 
-@functools.lru_cache(maxsize=1024)
-def fields(model: Any, owner: Any = None) -> dict[str, Field]:
+def fields(model: Any, owner: Any = None, arguments: tuple[Any, ...] = ()) -> dict[str, Field]:
     """Returns the stored fields of a model by the names that they have in Python.
 
-    `owner` is that of the field in which the model is.
+    `owner` is that of the field in which the model is. `arguments` are those of a generic class.
     """
+    try:
+        return _cached_fields(model, owner, arguments)
+    except TypeError:
+        return _fields(model, owner, arguments)  # `Annotated` may have metadata without a hash.
+
+
+def _fields(model: Any, owner: Any, arguments: tuple[Any, ...]) -> dict[str, Field]:
     if owner and not is_validated(model):
         aliases = _pydantic.inner_aliases(owner)
         return {
             name: _with_spares(it._replace(owner=owner), aliases.get((model, name), ()))
-            for name, it in fields(model).items()
+            for name, it in fields(model, None, arguments).items()
         }
 
     if is_validated(model):
@@ -160,7 +166,7 @@ def fields(model: Any, owner: Any = None) -> dict[str, Field]:
             found[name] = field._replace(spares=((name,),) if is_spare else ())
         return found
 
-    hints = _hints(model)
+    hints = _hints_for(model, arguments)
     if is_typed_dict(model):
         return {name: Field(name, it, _is_required(model, name, it)) for name, it in hints.items()}
 
@@ -173,6 +179,9 @@ def fields(model: Any, owner: Any = None) -> dict[str, Field]:
             is_required, default = default.is_required(), _default_of(default)
         found[it.name] = Field(it.name, hints[it.name], is_required, default)
     return found
+
+
+_cached_fields = functools.lru_cache(maxsize=1024)(_fields)
 
 
 def parts_of(annotation: Any) -> tuple[Any, tuple[Any, ...]]:
@@ -210,6 +219,20 @@ def _hints(cls: type) -> dict[str, Any]:
             f"the annotations of {cls.__name__} cannot be read: {error}; define or import that "
             "name at the top level of the module"
         ) from None
+
+
+def _hints_for(cls: type, arguments: tuple[Any, ...]) -> dict[str, Any]:
+    """The annotations of a plain class, with these arguments in place of its type variables."""
+    given = dict(zip(getattr(cls, "__parameters__", ()), arguments, strict=False))
+
+    def filled(hint: Any) -> Any:
+        if isinstance(hint, TypeVar):
+            return given.get(hint, hint)
+        variables = getattr(hint, "__parameters__", ()) if typing.get_origin(hint) else ()
+        is_open = any(it in given for it in variables)
+        return hint[tuple(given.get(it, it) for it in variables)] if is_open else hint
+
+    return {name: filled(it) for name, it in _hints(cls).items()}
 
 
 def _is_required(model: Any, name: str, annotation: Any) -> bool:
@@ -277,7 +300,7 @@ def _reader(annotation: Any) -> Read:
         return _unchanged
 
     if is_model(cls):
-        return _validation(cls).read if is_validated(cls) else _record(cls)
+        return _validation(cls).read if is_validated(cls) else _record(cls, arguments)
     if issubclass(cls, Enum):
         return _literal(tuple(cls), otherwise=cls)
     if cls in (str, int, bool, types.NoneType):
@@ -445,13 +468,19 @@ def _object(key: Read, item: Read) -> Read:
     return read
 
 
+def _readers_of(known: dict[str, Field]) -> list[tuple[str, bool, Read]]:
+    return [(name, it.is_required, _reader(it.annotation)) for name, it in known.items()]
+
+
 @functools.lru_cache(maxsize=1024)
 def _field_readers(model: Any) -> list[tuple[str, bool, Read]]:
-    return [(name, it.is_required, _reader(it.annotation)) for name, it in fields(model).items()]
+    return _readers_of(fields(model))
 
 
-def _record(model: Any) -> Read:
+def _record(model: Any, arguments: tuple[Any, ...]) -> Read:
     """Reads a dataclass or a TypedDict."""
+    # A field may contain the class itself, so its reader is made at the first call.
+    readers = functools.cache(lambda: _readers_of(fields(model, None, arguments)))
     declared = getattr(model, "__dataclass_fields__", {})
     set_later = [name for name, field in declared.items() if not field.init]
     infos = {name: it.default for name, it in declared.items() if is_field_info(it.default)}
@@ -461,7 +490,7 @@ def _record(model: Any) -> Read:
             raise _wrong(value, model.__name__)
 
         found = {}
-        for name, is_required, item in _field_readers(model):
+        for name, is_required, item in readers():
             if name in value:
                 found[name] = _at(name, item, value[name])
             elif is_required and declared and name in OWN_FIELDS:
@@ -632,7 +661,7 @@ def _with_aliases(value: Any, annotation: Any, owner: Any, keeps_names: bool) ->
     if not is_model(cls) and len(arguments) == 2:
         return {name: inner(item, arguments[1]) for name, item in value.items()}
 
-    found, known = value.copy(), fields(cls, owner) if is_model(cls) else {}
+    found, known = value.copy(), fields(cls, owner, arguments) if is_model(cls) else {}
     for name, it in known.items():
         place = _place_of(it, value)
         if place is None:
@@ -678,9 +707,9 @@ def _is_foreign(field: Field, seen: set[object]) -> bool:
             continue
         seen.add(cls)
         # Within its owner, a model may get the aliases of that for a plain class that both have.
-        if is_validated(cls) and (
-            field.owner or _renamed_fields(cls) or _pydantic.inner_aliases(cls)
-        ):
+        if is_validated(cls) and field.owner and _pydantic.has_plain_classes(cls):
+            return True
+        if is_validated(cls) and (_renamed_fields(cls) or _pydantic.inner_aliases(cls)):
             return True
         if is_dataclass(cls) and not all(it.init for it in dataclasses.fields(cls)):
             return True

@@ -200,7 +200,7 @@ def _fields_at(annotation: Any, names: list[str], owner: Any) -> Iterator[tuple[
     """The fields with which a path begins, each with its class. An empty path has all of them."""
     for cls, arguments in _objects(annotation, 0):
         if is_model(cls):
-            for it in fields(cls, owner).values():
+            for it in fields(cls, owner, arguments).values():
                 if names[:1] in ([], [it.stored_name]) and it.stored_name not in OWN_FIELDS:
                     yield cls, it
         elif names and len(arguments) == 2:
@@ -257,7 +257,7 @@ def spare_table(annotation: Any, owner: Any) -> SpareTable:
     number(annotation)
     table: SpareTable = []
     for options in layouts:  # It grows meanwhile.
-        own = [it for cls, _ in options if is_model(cls) for it in fields(cls, owner).values()]
+        own = [it for cls, of in options if is_model(cls) for it in fields(cls, owner, of).values()]
         known = [
             (it.stored_name, [(it.stored_name,), *it.spares], number(it.annotation)) for it in own
         ]
@@ -274,7 +274,7 @@ def _layout(annotation: Any) -> Layout | None:
     others, is_open = None, False
     for cls, arguments in _objects(annotation, 0):
         if is_model(cls):
-            own = fields(cls).items()
+            own = fields(cls, None, arguments).items()
             known = {name: (it.stored_name, it.annotation) for name, it in own} | known
             known |= {it.stored_name: (it.stored_name, it.annotation) for _, it in own}
             models.append(cls.__name__)

@@ -108,12 +108,14 @@ def inner_aliases(model: Any) -> dict[tuple[type, str], tuple[Place, ...]]:
                     f"the field {name!r} of {cls.__name__} has the alias {taken[0]!r}, under which "
                     "another of its fields is stored; make that class a model of pydantic"
                 )
-            if found.setdefault((cls, name), tuple(places)) != tuple(places):
-                raise InvalidValue(
-                    f"{model.__name__} reads the field {name!r} of {cls.__name__} under different "
-                    "aliases in two places; make that class a model of pydantic"
-                )
+            before = found.get((cls, name), tuple(places))
+            found[cls, name] = _merged(model, cls, name, before, tuple(places))
     return {key: places for key, places in found.items() if places != ((key[1],),)}
+
+
+def has_plain_classes(model: Any) -> bool:
+    """Whether a plain dataclass or a TypedDict is in a model, and not only in a nested one."""
+    return any(_plain_classes(model))
 
 
 def value_at(value: Any, place: Place) -> list[Any]:
@@ -211,6 +213,18 @@ def _plain_classes(model: Any) -> Iterator[dict[str, Any]]:
             waiting += part.values()
             if cls and kind in ("dataclass", "typed-dict") and not is_validated(cls):
                 yield part
+
+
+def _merged(model: Any, cls: type, name: str, *both: tuple[Place, ...]) -> tuple[Place, ...]:
+    """The places of a field whose class is in a model twice, perhaps once without aliases."""
+    own: Place = (name,)
+    aliased = set(both) - {(own,)}
+    if len(aliased) > 1 or (both[0] != both[1] and extra(model) == "forbid"):
+        raise InvalidValue(
+            f"{model.__name__} reads the field {name!r} of {cls.__name__} under different aliases "
+            "in two places; make that class a model of pydantic"
+        )
+    return aliased.pop() if aliased else (own,)
 
 
 def _places_in(alias: Any) -> list[Place]:

@@ -15,13 +15,13 @@ from typing import Any
 from .._models import NO_DEFAULT, Field, fields, is_model, is_typed_dict
 from .._names import layout, spare_table, stored_names
 from .._native import path_texts
-from .._pydantic import Place, extra, sees_document
+from .._pydantic import Place, extra, is_validated, sees_document
 from .._values import OWN_FIELDS, OWN_TIMES
 from .._warnings import UNREAD
 from . import shapes
 from .refusal import Refusal
-from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
-from .terms import Encode, Parameter, Term
+from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row, has_spelled
+from .terms import Encode, Parameter, Term, stored
 
 # Takes itself, a value and a place. Returns the value there in a list, which may be empty.
 _AT = """lambda g, v, p: [v] if not p else g(g, v[p[0]], p[1:]) if type(v) is dict and p[0] in v
@@ -61,7 +61,7 @@ class FieldReader:
         """Returns the value at a path in the document."""
         term, field = self._document, None
         for given in names:
-            term = self._without_aliases(term, by_name=True)
+            term = term if model_of(term.shape) else self._without_aliases(term)
             name = added_name(term.shape, given)
             field = field_of(term.shape, name)
             key = field.stored_name if field else name
@@ -81,18 +81,15 @@ class FieldReader:
         self.has_defaults |= bool(field and not field.is_required)
         return self._without_aliases(term)
 
-    def _without_aliases(self, term: Term, by_name: bool = False) -> Term:
-        """The value of a field, with stored names in the plain classes that are used as dicts.
+    def _without_aliases(self, term: Term) -> Term:
+        """The value of a field with stored names in its plain classes, for a use as a whole.
 
-        `by_name` says that only one named field is read, which finds its aliases by itself. So do
-        the attributes of a dataclass. An index can serve both.
+        A read of one field by its name finds the aliases by itself, in a form that an index serves.
         """
         field = term.field
         if not (field and field.owner and self._reads_spare_names):
             return term
         term = term._replace(field=None)
-        if _has_only_attributes(term.shape) or (by_name and is_typed_dict(term.shape.kind)):
-            return term
 
         table = spare_table(field.annotation, field.owner)
         if not table:
@@ -100,7 +97,7 @@ class FieldReader:
         self.has_defaults = True
         arguments = f"{_STORED_NAMES}, {_AT}, {self._constant('names', table)}, {term.text}"
         text = f"(lambda f, g, t, v: f(f, g, t, v, 0))({arguments})"
-        return term._replace(text=text)
+        return term._replace(text=text, shape=shapes.within(term.shape, None))
 
     def _path_choices(self, owner: Term, name: str, field: Field, default: object) -> str:
         is_given = default is not None and default is not NO_DEFAULT
@@ -158,9 +155,12 @@ class FieldReader:
             return text
 
         pairs = []
-        for attribute, field in fields(model, shape.owner).items():
+        for attribute, field in fields(model, shape.owner, shape.arguments).items():
             if field.stored_name not in OWN_FIELDS:
-                read = self._without_aliases(self._field(Term(name, shape), attribute, field))
+                read = self._field(Term(name, shape), attribute, field)
+                # A plain class has got the stored names for all that is inside it.
+                read = self._without_aliases(read) if is_validated(model) else read
+                read = stored(read) if has_spelled(read.shape) else read
                 value = self._as_read(read.text, read.shape, (*outer, model))
                 pairs.append(f"{field.stored_name!r}: {value}")
         return f"(lambda {name}: None if {name} is None else {{{', '.join(pairs)}}})({text})"
@@ -207,13 +207,6 @@ def _first_of(owner: str, places: tuple[Place, ...], missing: str) -> str:
     return f"({''.join(choices)}{missing})"
 
 
-def _has_only_attributes(shape: Shape) -> bool:
-    """Whether all objects in a value are of known classes, and none of them is a `TypedDict`."""
-    if shape.kind in (*shapes.COLLECTIONS, dict):
-        return all(map(_has_only_attributes, shape.parts))
-    return shape.kind not in (shapes.Unknown, shapes.Computed) and not is_typed_dict(shape.kind)
-
-
 def added_field(shape: Shape, name: object) -> Shape | None:
     """The shape of a field that a step has added."""
     return shape.parts[1 + shape.names.index(str(name))] if name in shape.names else None
@@ -251,7 +244,8 @@ def field_of(shape: Shape, name: str, by_attribute: bool = False) -> Field | Non
         return found[0]._replace(annotation=annotation, default=default) if found else None
 
     model = None if name in shape.names else model_of(shape)
-    known = fields(model, (shape.parts[0] if shape.kind is Row else shape).owner) if model else {}
+    own = shape.parts[0] if shape.kind is Row else shape
+    known = fields(model, own.owner, own.arguments) if model else {}
     by_stored = (it for it in known.values() if it.stored_name == name and not by_attribute)
     return next(by_stored, known.get(name))
 

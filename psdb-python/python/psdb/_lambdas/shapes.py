@@ -7,6 +7,7 @@ same type as Python. Shapes come from the annotations of a model, and from outsi
 from __future__ import annotations
 
 import builtins
+import contextlib
 import datetime as datetime_module
 import functools
 import math
@@ -43,6 +44,8 @@ class Shape(NamedTuple):
     names: tuple[str, ...] = ()
     #: For a model, the owner of the field that it is in.
     owner: Any = None
+    #: For a generic model, its type arguments.
+    arguments: tuple[Any, ...] = ()
 
 
 class Unknown:
@@ -272,6 +275,10 @@ def of_annotation(annotation: Any, depth: int = 0) -> Shape:
         if issubclass(cls, base):
             return Shape(kind, parts or (UNKNOWN,), detail=_field_names(cls))
     shape = _of_class(cls) or UNKNOWN
+    if is_model(cls) and arguments:
+        with contextlib.suppress(TypeError):  # `Annotated` may have metadata without a hash.
+            hash(arguments)
+            shape = shape._replace(arguments=arguments)
     return shape._replace(is_spelled=shape.kind is Real.TIME)
 
 
@@ -336,6 +343,11 @@ def has_live(shape: Shape, kinds: tuple[type, ...]) -> bool:
     return is_live or any(has_live(part, kinds) for part in shape.parts)
 
 
+def has_models(shape: Shape) -> bool:
+    """Whether a value is, or contains, an object of a model."""
+    return is_model(shape.kind) or any(map(has_models, shape.parts))
+
+
 def has_spelled(shape: Shape) -> bool:
     """Whether a value is, or contains, the text of a time in any spelling."""
     return shape.is_spelled or (
@@ -390,6 +402,8 @@ def _join_kinds(shapes: set[Shape]) -> Shape:
         owners = {it.owner for it in shapes} - {None}
         if len(owners) > 1:
             raise Refusal("two models give this class different aliases; read each one by itself")
+        arguments = {it.arguments for it in shapes} - {()}
+        first = first._replace(arguments=arguments.pop() if len(arguments) == 1 else ())
         return first._replace(parts=parts, detail=detail, owner=next(iter(owners), None))
 
     if any(has_live(it, MOMENTS) for it in shapes):

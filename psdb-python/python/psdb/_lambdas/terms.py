@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import ReprEnum
 from typing import Any, NamedTuple
 
-from .._models import Field, is_model
+from .._models import Field, is_model, is_typed_dict
 from .._values import Real
 from .refusal import Refusal
 from .shapes import (
@@ -25,6 +25,7 @@ from .shapes import (
     Shape,
     Unknown,
     has_live,
+    has_models,
     has_spelled,
     has_times,
     is_coded,
@@ -256,7 +257,15 @@ def unified(terms: Iterable[Term]) -> tuple[list[Term], Shape]:
         given = [live(it, keeps_none=True) for it in given]
     if has_live(join(it.shape for it in given), ()) or any(it.is_own_time for it in given):
         given = [stored(it) for it in given]
-    return given, join(it.shape for it in given)
+    return given, shape_of_any(given)
+
+
+def shape_of_any(terms: list[Term]) -> Shape:
+    """The shape of a value that is one of these. `d.lines or []` still has the items of a model."""
+    others = [it.shape for it in terms if it.text not in ("[]", "()", "{}")]
+    has_items = any(it.kind in (*COLLECTIONS, dict) or is_typed_dict(it.kind) for it in others)
+    is_known = has_items and any(map(has_models, others))
+    return join(others if is_known else (it.shape for it in terms))
 
 
 def _respelled(term: Term) -> Term:

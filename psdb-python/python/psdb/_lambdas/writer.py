@@ -12,14 +12,16 @@ from __future__ import annotations
 import ast
 import contextlib
 import re
+import typing
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
 from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
 
 from .._errors import InvalidQuery
-from .._models import is_model, is_typed_dict
+from .._models import Field, is_model, is_typed_dict, parts_of
 from .._names import alias_table
+from .._pydantic import is_root
 from .._values import OWN_FIELDS, Real
 from .._warnings import UNREAD
 from . import calls, patches, shapes
@@ -68,6 +70,7 @@ from .terms import (
     live,
     moment,
     returned,
+    shape_of_any,
     stored,
     truth,
     unified,
@@ -88,6 +91,8 @@ _SYMBOLS: dict[type, str] = {
 }
 _TIME_PARTS = {"hour": "0:2", "minute": "3:5", "second": "6:8", "microsecond": "9:"}
 _VIEWS = (KeysView, ValuesView, ItemsView)
+#: In place of a key: a loop reads each item, or only the length or the presence of a value counts.
+_EACH, _NO_ENTRY = ast.Constant(...), ast.Constant(...)
 _DICT_METHODS = ("get", "keys", "values", "items")
 
 
@@ -146,9 +151,8 @@ class Writer(FieldReader):
         """
         try:
             term = self._translate(node)
-            name = key.value if isinstance(key, ast.Constant) and term.field else None
-            by_name = isinstance(name, str) and field_of(term.shape, name) is not None
-            term = self._without_aliases(term, by_name)
+            if term.field and not _finds_aliases(term, key):
+                term = self._without_aliases(term)
             if self._is_for_index:
                 term = term._replace(is_plain_text=True)
             if node in self._results:
@@ -173,7 +177,7 @@ class Writer(FieldReader):
             text = f" {_SYMBOLS[type(node.op)]} ".join(it.text for it in operands)
             return Term(f"({text})", COMPUTED)
         inlined = self._inlined(node, self._condition) if isinstance(node, ast.Call) else None
-        return inlined or truth(self._term(node))
+        return inlined or truth(self._term(node, key=_NO_ENTRY))
 
     def _translate(self, node: ast.expr) -> Term:
         match node:
@@ -400,6 +404,9 @@ class Writer(FieldReader):
         name = added_name(shape, name)
         if field := field_of(shape, name, by_attribute=True):
             return self._field(owner, name, field)
+        if owner.field and (root := _root_of(owner, name)):
+            field = owner.field._replace(annotation=root)
+            return Term(text, self._shape_of(field, False), field=field)
         if kind in (Row, Either):
             added = added_field(shape, name)
             read = f"{text}[{name!r}]" if added else f"{text}.{name}"
@@ -486,14 +493,14 @@ class Writer(FieldReader):
         text = self._first_of(owner, field, entry.text) if field and field.spares else entry.text
         return entry._replace(text=text, field=field)
 
-    def _argument(self, node: ast.expr) -> Argument:
+    def _argument(self, node: ast.expr, key: ast.expr | None = None) -> Argument:
         if isinstance(node, ast.Starred):
             return Spread(self._term(node.value))
         if isinstance(node, ast.Lambda):
             return Function(lambda given: self._lambda(node, given))
         if helper := self._helper(node):
             return Function(lambda given: self._passed(helper, given))
-        return self._term(node)
+        return self._term(node, key=key)
 
     def _passed(self, helper: Helper, given: list[Shape]) -> tuple[str, Term]:
         """As `_lambda`, for a function of the user that is an argument."""
@@ -548,7 +555,7 @@ class Writer(FieldReader):
             if module == "re" and at == 0 and isinstance(it, Outside)
             else self._stored_path(it)
             if module == "search" and attribute_path(it) is not None
-            else self._argument(it)
+            else self._argument(it, _NO_ENTRY if module == "len" else None)
             for at, it in enumerate(node.args)
         ]
         named = {str(it.arg): self._argument(it.value) for it in node.keywords}
@@ -609,13 +616,14 @@ class Writer(FieldReader):
             defaults = [stored(it) if it.shape.kind in (Moment, tuple) else it for it in defaults]
         key, result = self._entry(owner, key_node)
         text = f"{owner.text}.get({', '.join(it.text for it in (key, *defaults))})"
-        shape = join([result.shape, defaults[0].shape if defaults else NONE])
+        shape = shape_of_any([result, defaults[0] if defaults else Term("None", NONE)])
         return self._or_alias(owner, key_node, Term(text, shape, is_own_time=result.is_own_time))
 
     def _compare(self, node: ast.Compare) -> Term:
         conditions: list[str] = []
         with self._scope():
-            left = self._compared(node.left)
+            is_identity = all(isinstance(it, ast.Is | ast.IsNot) for it in node.ops)
+            left = self._compared(node.left, _NO_ENTRY if is_identity else None)
             for operator, operand in zip(node.ops, node.comparators, strict=True):
                 right = self._compared(operand)
                 one, other = self._by_fields(left, operator, right)
@@ -642,11 +650,11 @@ class Writer(FieldReader):
             return left, right
         return Term(texts[0], UNKNOWN), Term(texts[1], UNKNOWN)
 
-    def _compared(self, node: ast.expr) -> Term:
+    def _compared(self, node: ast.expr, key: ast.expr | None = None) -> Term:
         if isinstance(node, Outside) and (cls := shapes.own_comparer(self._value(node))):
             advice = "convert it to a plain str, int or float before the query"
             raise _Placed(f"{node.label}: {cls.__name__} has its own comparison; {advice}")
-        return self._term(node)
+        return self._term(node, key=key)
 
     def _operands(self, node: ast.BoolOp, translate: Callable[[ast.expr], Term]) -> list[Term]:
         """The operands of `and` or `or`, without those that outside values exclude."""
@@ -735,13 +743,14 @@ class Writer(FieldReader):
         with self._scope():
             clauses = ""
             for index, clause in enumerate(node.generators):
-                source, item = iterated(self._term(clause.iter))
+                items = self._term(clause.iter, key=_EACH)
+                source, item = iterated(items)
                 if index == 0:
                     # As in Python, the variables of all clauses hide other ones from here on.
                     for it in node.generators:
                         self._target(it.target, UNKNOWN)
                 self._is_conditional = True
-                clauses += f" for {self._target(clause.target, item)} in {source}"
+                clauses += f" for {self._target(clause.target, item, items.field)} in {source}"
                 clauses += "".join(f" if {self._condition(it).text}" for it in clause.ifs)
 
             if isinstance(node, ast.DictComp):
@@ -757,9 +766,14 @@ class Writer(FieldReader):
             return Term(f"[{element.text}{clauses}]", Shape(list, (element.shape,)))
         return Term(f"({element.text}{clauses})", Shape(Iterator, (element.shape,), False))
 
-    def _target(self, node: ast.expr, shape: Shape) -> str:
+    def _target(self, node: ast.expr, shape: Shape, field: Field | None = None) -> str:
+        """Declares the variables of a loop. `field` is the one whose items it reads."""
         if isinstance(node, ast.Name):
-            return self._declare(node.id, shape).text
+            variable = self._declare(node.id, shape)
+            self._variables[node.id] = variable._replace(
+                field=field if is_model(shape.kind) else None
+            )
+            return variable.text
         if not isinstance(node, ast.Tuple | ast.List):
             raise Refusal("PSDB has only names, and tuples of them, after for")
         is_row = shape.kind is tuple and len(shape.parts) == len(node.elts)
@@ -858,6 +872,26 @@ def attribute_path(node: ast.expr) -> list[str] | None:
         names.insert(0, node.attr)
         node = node.value
     return names if isinstance(node, ast.Name) else None
+
+
+def _finds_aliases(owner: Term, key: ast.expr | None) -> bool:
+    """Whether a read of this key needs no stored names in its owner."""
+    if key is _EACH:
+        return owner.shape.kind in (list, tuple, set) and is_model(item_of(owner.shape).kind)
+    name = key.value if isinstance(key, ast.Constant) else None
+    if not isinstance(name, str):
+        return key is _NO_ENTRY
+    return _root_of(owner, name) is not None or field_of(owner.shape, name) is not None
+
+
+def _root_of(owner: Term, name: str) -> Any:
+    """The annotation of the one value of a `RootModel`, if that is what `name` reads."""
+    if name != "root" or not owner.field or owner.shape.kind is not Unknown:
+        return None
+    cls, arguments = parts_of(owner.field.annotation)
+    options = [parts_of(it)[0] for it in arguments] if cls is typing.Union else [cls]
+    roots = [it for it in options if it is not type(None)]
+    return roots[0].model_fields[name].annotation if len(roots) == 1 and is_root(roots[0]) else None
 
 
 def _finished(head: str, body: Term, purpose: Purpose) -> tuple[str, Shape]:
