@@ -251,16 +251,16 @@ impl KeyScan {
         self.content_bytes -= bytes.len();
         if self.content_bytes == 0 {
             self.has_key |= is_key;
-            self.is_retry |=
-                is_key && v1::RequestId::decode(&self.pending[..]).is_ok_and(is_marked);
+            self.is_retry |= is_key && is_marked(&self.pending);
             self.tag = None;
             self.pending.clear();
         }
     }
 }
 
-fn is_marked(key: v1::RequestId) -> bool {
-    key.retry || key.first_sent_millis_ago > 0
+/// Whether an encoded key says that its write is a retry.
+fn is_marked(key: &[u8]) -> bool {
+    v1::RequestId::decode(key).is_ok_and(|key| key.retry || key.first_sent_millis_ago > 0)
 }
 
 #[cfg(test)]
