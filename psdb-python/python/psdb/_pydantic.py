@@ -119,7 +119,7 @@ def has_plain_classes(model: Any) -> bool:
 
 
 def value_at(value: Any, place: Place) -> list[Any]:
-    """The value at a place in a list, which is empty if there is none."""
+    """Returns `[found]` for the value at a place, or `[]` if the place is missing."""
     for step in place:
         if isinstance(step, int):
             is_there = type(value) is list and -len(value) <= step < len(value)
