@@ -1297,3 +1297,10 @@ def test_a_rule_reads_a_long_list_of_plain_classes_within_its_steps(raw):
     orders.insert(Order(lines=[LINE] * 200))
     with pytest.raises(psdb.RuleViolated):
         raw.insert({"lines": [{"itemCount": 0}]})
+
+
+def test_a_refused_unique_index_is_not_left_in_a_database_that_exists(psdb_client):
+    psdb_client.create("people").insert({"full_name": "fox"})
+    with pytest.raises(psdb.InvalidArgument, match="does not see documents"):
+        psdb_client.create("people", model=Person, unique=["full_name"], exist_ok=True)
+    assert psdb_client["people"].indexes() == []

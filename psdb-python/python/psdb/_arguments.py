@@ -25,6 +25,7 @@ from ._names import (
     ANY_VALUE,
     spellings,
     stored_instead,
+    stored_names,
     stored_path,
     unseen_values,
     with_stored_names,
@@ -153,19 +154,19 @@ def _index_field(key: Lambda[Any], model: type | None, unique: bool) -> Text:
         return keeping_defaults(text) if unique else text, values
 
     # The error below says more than the warning of an unknown name.
-    names = path_names(stored_path(model, key, warns=False))
+    names = stored_names(model, path_names(key), warns=False)
     if unique and (meant := stored_instead(model, names)):
         raise InvalidValue(
             f"a unique index on {key!r} would hold for no object of the model, which stores that "
             f"field as {meant!r}; use that name"
         )
-    path = stored_path(model, key)
+
+    # Only a lambda can read a default, or a field under several names.
     unseen = [] if model is None else unseen_values(model, names)
-    if unique and unseen:
-        text, defaults = read_path((key,), False, model, (), "index")[0]
-        return keeping_defaults(text), defaults
-    # Only a lambda can read a field under several names.
-    return read_path((key,), False, model, (), "index")[0] if ANY_VALUE in unseen else (path, None)
+    if not (unseen if unique else ANY_VALUE in unseen):
+        return stored_path(model, key), None
+    text, defaults = read_path((key,), False, model, (), "index")[0]
+    return keeping_defaults(text) if unique else text, defaults
 
 
 def rule(function: Lambda[Any], model: type | None) -> Text:

@@ -83,10 +83,16 @@ class Client(Scope):
         call = databases.create(name, indexes, uniques, shards, deny_full_scan, exist_ok)
 
         def steps() -> Steps[None]:
+            preview, paths = self._client.for_preview(), [field for key in keys for field in key]
+            writes = database._with(preview)._writes if paths else None
+            # A refusal must not leave an index that misses documents.
+            if writes and exist_ok and (yield _native.Databases(preview).exists(name)):
+                yield from writes.prepare_index(paths)
+                writes = None
             with advising_on_defaults([named for named, _ in uniques]):
                 yield call
-            if writes := database._with(self._client.for_preview())._writes:
-                yield from writes.prepare_index([field for key in keys for field in key])
+            if writes:
+                yield from writes.prepare_index(paths)
 
         return run_steps(self._run, steps(), lambda _: database)
 
