@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Set
 from typing import Any, NamedTuple
 
 from ._errors import FieldWarning, InvalidValue
-from ._models import NO_DEFAULT, Field, fields, is_model, parts_of
+from ._models import NO_DEFAULT, Field, fields, is_model, is_typed_dict, parts_of
 from ._native import path_names, path_texts
 from ._native import stored as stored_form
 from ._pydantic import Place, extra, is_validated, sees_document
@@ -210,15 +210,37 @@ def _fields_at(annotation: Any, names: list[str], owner: Any) -> Iterator[tuple[
 @functools.lru_cache(maxsize=1024)
 def blind_reads(model: type) -> frozenset[str]:
     """The texts in a filter that read a field of which a validator may make another value."""
-    found, models = set(), [model]
+    blind = (it for cls in _models_from(model) if sees_document(cls) for it in fields(cls).values())
+    return frozenset(repr(it.stored_name) for it in blind if it.stored_name not in OWN_FIELDS)
+
+
+@functools.lru_cache(maxsize=1024)
+def renamed_attributes(model: type) -> dict[str, str]:
+    """The stored names that differ from those in Python, in a model and in all inside it."""
+    every = (it for cls in _models_from(model) for it in fields(cls).items())
+    return {name: it.stored_name for name, it in every if it.stored_name != name}
+
+
+def keeps_others(cls: type, outermost: type | None) -> bool:
+    """Whether an object has the stored fields that its class lacks, somewhere in a model."""
+    if not is_typed_dict(cls):
+        return extra(cls) == "allow"
+    # Without a setting of its own, it has that of the pydantic model around it.
+    if (own := getattr(cls, "__pydantic_config__", None)) is not None:
+        return bool(own.get("extra") == "allow")
+    models = _models_from(outermost) if outermost else []
+    return any(extra(it) == "allow" and cls in _models_from(it) for it in models)
+
+
+def _models_from(model: type) -> list[type]:
+    """A model, and those in its fields at any depth."""
+    models = [model]
     for cls in models:  # It grows meanwhile.
         for it in fields(cls).values():
-            if it.stored_name not in OWN_FIELDS and sees_document(cls):
-                found.add(repr(it.stored_name))
             inside = layout(it.annotation)
             inner = _models_in(it.annotation) + _models_in(inside and inside.others)
             models += [other for other in inner if other not in models]
-    return frozenset(found)
+    return models
 
 
 @functools.lru_cache(maxsize=1024)

@@ -18,8 +18,10 @@ from .shapes import (
     NONE,
     SCALARS,
     Computed,
+    Either,
     Moment,
     Named,
+    Row,
     Shape,
     Unknown,
     has_live,
@@ -103,6 +105,11 @@ def check_comparable(a: Shape, b: Shape) -> None:
             fits = other.kind in MOMENTS
         else:
             fits = not is_coded(one)
+        if not fits and other.kind in (Either, Row):
+            raise Refusal(
+                f"PSDB stores no class, so it cannot tell whether a value is a "
+                f"{one.kind.__name__}; compare their fields"
+            )
         if not fits:
             names: dict[type, str] = {Moment: "datetime", Computed: "another type"}
             first, second = (names.get(it.kind, it.kind.__name__) for it in (one, other))

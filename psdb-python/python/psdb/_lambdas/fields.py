@@ -12,16 +12,16 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from .._models import NO_DEFAULT, Field, fields, is_model, is_typed_dict
+from .._models import NO_DEFAULT, Field, fields, is_model
 from .._names import layout, spare_table, stored_names
 from .._native import path_texts
-from .._pydantic import Place, extra, is_validated, sees_document
+from .._pydantic import Place, sees_document
 from .._values import OWN_FIELDS, OWN_TIMES
 from .._warnings import UNREAD
 from . import shapes
 from .refusal import Refusal
-from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row, has_spelled
-from .terms import Encode, Parameter, Term, stored
+from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
+from .terms import Encode, Parameter, Term
 
 # Takes itself, a value and a place. Returns the value there in a list, which may be empty.
 _AT = """lambda g, v, p: [v] if not p else g(g, v[p[0]], p[1:]) if type(v) is dict and p[0] in v
@@ -89,15 +89,14 @@ class FieldReader:
         field = term.field
         if not (field and field.owner and self._reads_spare_names):
             return term
-        term = term._replace(field=None)
+        term = term._replace(field=None, shape=shapes.within(term.shape, None))
 
         table = spare_table(field.annotation, field.owner)
         if not table:
             return term
         self.has_defaults = True
         arguments = f"{_STORED_NAMES}, {_AT}, {self._constant('names', table)}, {term.text}"
-        text = f"(lambda f, g, t, v: f(f, g, t, v, 0))({arguments})"
-        return term._replace(text=text, shape=shapes.within(term.shape, None))
+        return term._replace(text=f"(lambda f, g, t, v: f(f, g, t, v, 0))({arguments})")
 
     def _path_choices(self, owner: Term, name: str, field: Field, default: object) -> str:
         is_given = default is not None and default is not NO_DEFAULT
@@ -139,31 +138,6 @@ class FieldReader:
             text = self._first_of(owner, field, missing)
         shape = self._shape_of(field, is_own)
         return Term(text, shape, is_own_time=self._is_own_time(owner, key), field=field)
-
-    def _as_read(self, text: str, shape: Shape, outer: tuple[type, ...] = ()) -> str:
-        """A value whose objects have just the fields of their models, so that `==` is Python's."""
-        model, name = shape.kind, f"value_{len(outer)}"
-        if model in (list, dict) and shape.is_stored and shape.parts:
-            item = self._as_read(name, shape.parts[-1], (*outer, model))
-            if item == name:
-                return text
-            made = f"[{item} for {name} in {text}]"
-            if model is dict:
-                made = f"{{key_: {item} for key_, {name} in {text}.items()}}"
-            return f"(None if {text} is None else {made})" if shape.may_be_none else made
-        if not is_model(model) or is_typed_dict(model) or extra(model) == "allow" or model in outer:
-            return text
-
-        pairs = []
-        for attribute, field in fields(model, shape.owner, shape.arguments).items():
-            if field.stored_name not in OWN_FIELDS:
-                read = self._field(Term(name, shape), attribute, field)
-                # A plain class has got the stored names for all that is inside it.
-                read = self._without_aliases(read) if is_validated(model) else read
-                read = stored(read) if has_spelled(read.shape) else read
-                value = self._as_read(read.text, read.shape, (*outer, model))
-                pairs.append(f"{field.stored_name!r}: {value}")
-        return f"(lambda {name}: None if {name} is None else {{{', '.join(pairs)}}})({text})"
 
     def _has_choices(self, owner: Term, field: Field) -> bool:
         is_spare = bool(field.spares) and self._reads_spare_names

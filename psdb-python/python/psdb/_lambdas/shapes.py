@@ -399,12 +399,11 @@ def _join_kinds(shapes: set[Shape]) -> Shape:
         detail = "fixed" if details & {"fixed", "named"} else "defaults" * ("defaults" in details)
         detail = "array" if first.kind is list and "array" in details else detail
         detail = "mixed" if details & {"naive", "mixed"} and details - {"naive", ""} else detail
-        owners = {it.owner for it in shapes} - {None}
-        if len(owners) > 1:
-            raise Refusal("two models give this class different aliases; read each one by itself")
+        # Only the entry of `get(key, default)` still has an owner here.
+        owner = next((it.owner for it in shapes if it.owner), None)
         arguments = {it.arguments for it in shapes} - {()}
         first = first._replace(arguments=arguments.pop() if len(arguments) == 1 else ())
-        return first._replace(parts=parts, detail=detail, owner=next(iter(owners), None))
+        return first._replace(parts=parts, detail=detail, owner=owner)
 
     if any(has_live(it, MOMENTS) for it in shapes):
         return Shape(Mixed, is_stored=False)

@@ -189,6 +189,10 @@ def moment(term: Term) -> Term:
 
 def hashable(term: Term) -> Term:
     """Returns a value as an element of a set or a key of a dict."""
+    if has_models(term.shape):
+        raise Refusal(
+            "PSDB has no objects in sets and as keys; use one of their fields, or a list and `in`"
+        )
     if term.shape.kind is not tuple:
         return term if term.shape.kind is Computed else stored(term)
     return live(stored(term) if has_live(term.shape, MOMENTS) or has_spelled(term.shape) else term)

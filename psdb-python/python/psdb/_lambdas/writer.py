@@ -20,13 +20,14 @@ from typing import Any, Literal
 
 from .._errors import InvalidQuery
 from .._models import Field, is_model, is_typed_dict, parts_of
-from .._names import alias_table
+from .._names import alias_table, renamed_attributes
 from .._pydantic import is_root
 from .._values import OWN_FIELDS, Real
 from .._warnings import UNREAD
 from . import calls, patches, shapes
 from .calls import Argument, Function, Spread, iterated
 from .comparisons import check_comparable, compare
+from .equality import ObjectComparer
 from .fields import FieldReader, added_field, added_name, field_of, key_of_path, model_of
 from .outside import Comprehension, Outside, Split, label
 from .refusal import Refusal, foreign_call
@@ -96,7 +97,7 @@ _EACH, _NO_ENTRY = ast.Constant(...), ast.Constant(...)
 _DICT_METHODS = ("get", "keys", "values", "items")
 
 
-class Writer(FieldReader):
+class Writer(ObjectComparer):
     """Translates one function for the shapes of these outside values."""
 
     def __init__(self, function: Split, values: tuple[object, ...], has_types: bool = True) -> None:
@@ -194,6 +195,8 @@ class Writer(FieldReader):
                 return variable
             case ast.Attribute():
                 owner = self._term(node.value, is_owner=True, key=ast.Constant(node.attr))
+                if owner.shape.kind is Unknown and not self._is_declared(node.value):
+                    self._check_not_renamed(node.attr)
                 return self._attribute(owner, node.attr)
             case ast.Subscript():
                 return self._subscript(node)
@@ -398,6 +401,21 @@ class Writer(FieldReader):
                 return Term(f"({text})" if node in self._required else f"bool({text})", Shape(bool))
         return None
 
+    def _is_declared(self, node: ast.expr) -> bool:
+        """Whether an expression is a path in the document, so that its type is the model's."""
+        while isinstance(node, ast.Attribute | ast.Subscript):
+            node = node.value
+        return isinstance(node, ast.Name) and self._variables[node.id] is self._document
+
+    def _check_not_renamed(self, name: str) -> None:
+        """Refuses an attribute of a value of no known class, if some class has an alias for it."""
+        model = model_of(self._document.shape)
+        if stored := model and renamed_attributes(model).get(name):
+            raise Refusal(
+                f"PSDB does not know the class of this value, and one stores {name!r} as "
+                f"{stored!r}; read the attribute before values of several types are mixed"
+            )
+
     def _attribute(self, owner: Term, name: str) -> Term:
         text, shape = owner.text, owner.shape
         kind: Any = shape.kind
@@ -587,6 +605,8 @@ class Writer(FieldReader):
             raise foreign_call(label(callee))
         if method == "get" and 1 <= len(given) <= 2 and not isinstance(given[0], Spread):
             return self._get(owner, node.args[0], [calls.as_term(it) for it in given[1:]])
+        if method in ("index", "count") and given and isinstance(given[0], Term):
+            given[0], owner = self._by_fields(given[0], ast.In(), owner)
         return calls.call_method(owner, method, given, named)
 
     def _if_stored(self, path: ast.expr, test: Term) -> Term:
@@ -630,25 +650,6 @@ class Writer(FieldReader):
                 conditions += compare(one, _SYMBOLS[type(operator)], other, node in self._required)
                 left, self._is_conditional = right, True
         return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
-
-    def _by_fields(self, left: Term, operator: ast.cmpop, right: Term) -> tuple[Term, Term]:
-        """The operands of a comparison. Objects of one model are compared as it reads them."""
-        is_member = isinstance(operator, ast.In | ast.NotIn)
-        other = shapes.item_of(right.shape) if is_member else right.shape
-        is_equality = is_member or isinstance(operator, ast.Eq | ast.NotEq)
-        is_alike = left.shape.kind is other.kind and self._document not in (left, right)
-        if not (is_equality and is_alike and self._reads_spare_names):
-            return left, right
-
-        texts = [self._as_read(it.text, it.shape) for it in (left, right)]
-        if texts[0] == left.text:
-            return left, right
-        if texts[1] == right.text and is_member:
-            item = self._as_read("member_", other)
-            return Term(texts[0], UNKNOWN), Term(f"[{item} for member_ in {right.text}]", UNKNOWN)
-        if texts[1] == right.text:
-            return left, right
-        return Term(texts[0], UNKNOWN), Term(texts[1], UNKNOWN)
 
     def _compared(self, node: ast.expr, key: ast.expr | None = None) -> Term:
         if isinstance(node, Outside) and (cls := shapes.own_comparer(self._value(node))):
