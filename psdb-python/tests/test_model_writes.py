@@ -17,6 +17,7 @@ import psdb.aio
 import pydantic
 import pytest
 import typing_extensions
+from psdb import search
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, field_validator, model_validator
 from pydantic.alias_generators import to_camel, to_pascal
 
@@ -1304,3 +1305,84 @@ def test_a_refused_unique_index_is_not_left_in_a_database_that_exists(psdb_clien
     with pytest.raises(psdb.InvalidArgument, match="does not see documents"):
         psdb_client.create("people", model=Person, unique=["full_name"], exist_ok=True)
     assert psdb_client["people"].indexes() == []
+
+
+@pytest.mark.parametrize(
+    ("old", "derive", "is_kept"),
+    [
+        ("DE123", bool, True),
+        ("DE123", lambda it: it[:2], True),
+        (18, lambda it: it >= 18, True),
+        (["a", "b"], len, True),
+        ({"city": "Oslo"}, lambda it: "city" in it, True),
+        ("Ada Lovelace", lambda it: it.split(), False),
+        (2.5, lambda it: round(it * 100), False),
+        (["a", "b"], ",".join, False),
+        ("2024-05-01", lambda it: date.fromisoformat(it).toordinal(), False),
+    ],
+)
+def test_replace_keeps_a_field_of_which_a_validator_takes_only_a_part(raw, old, derive, is_kept):
+    class Derived(BaseModel):
+        new: Any
+
+        @model_validator(mode="before")
+        @classmethod
+        def upgrade(cls, stored):
+            return stored if "new" in stored else {"new": derive(stored["old"])}
+
+    raw.insert({"_id": "a", "old": old})
+    derived = raw.with_model(Derived)
+    derived.replace("a", derived.get("a"))
+    assert body(raw) == {"new": derive(old)} | ({"old": old} if is_kept else {})
+
+
+def split_text(value):
+    return value.split(",") if isinstance(value, str) else value
+
+
+class Labels(BaseModel):
+    names: Annotated[list[str], pydantic.BeforeValidator(split_text)] | None = None
+
+
+class Tagged(BaseModel):
+    tags: list[str] = []
+    labels: Labels = Labels()
+    size: int = 0
+
+    parse = field_validator("tags", mode="before")(split_text)
+
+
+def test_a_lambda_does_not_take_the_characters_of_a_text_for_a_list(raw):
+    old = {"tags": "ab,c", "labels": {"names": "ab,c"}}
+    raw.insert({"_id": "a", **old})
+    tagged = raw.with_model(Tagged)
+    calls = [
+        (lambda: tagged.count(lambda t: "a" in t.tags), 0),
+        (lambda: tagged.count(lambda t: "a" in t.labels.names), 0),
+        (lambda: list(tagged.find(select=lambda t: len(t.tags))), [2]),
+        (lambda: tagged.delete_many(lambda t: "a" in t.tags), 0),
+        (lambda: tagged.update_many(lambda t: True, lambda t: {"size": len(t.tags)}), 1),
+        (lambda: tagged.update("a", lambda t: {"tags": [*t.tags, "new"]}), None),
+    ]
+    for call, _ in calls:
+        with pytest.raises(psdb.InvalidValue, match=r"replace\(id, get\(id\)\)"):
+            call()
+    assert body(raw) == old
+
+    tagged.replace("a", tagged.get("a"))
+    assert [call() for call, _ in calls] == [result for _, result in calls]
+    assert (tagged.get("a").tags, tagged.get("a").size) == (["ab", "c", "new"], 2)
+
+
+def test_an_index_serves_a_list_that_has_a_validator(psdb_client):
+    tagged = psdb_client.create("tagged", model=Tagged, index=["tags"], deny_full_scan=True)
+    tagged.insert_many([Tagged(tags=["a"]), Tagged(tags=["b"])])
+    assert tagged.count(lambda t: "a" in t.tags) == 1
+
+    tagged.create_index("tags", text="none")
+    ranked = tagged.find(
+        lambda t: search.matches(t.tags, "b"),
+        sort=lambda t: search.bm25(t.tags, "b"),
+        descending=True,
+    )
+    assert [it.tags for it in ranked] == [["b"]]

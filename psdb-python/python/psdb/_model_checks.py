@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Collection, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
 from uuid import UUID
 
 from . import _pydantic
@@ -23,6 +23,8 @@ from ._names import check_names, unseen_values
 from ._native import stored
 from ._pydantic import is_validated
 from ._values import OWN_FIELDS, OWN_TIMES, plain
+
+T = TypeVar("T")
 
 #: What a model may need of a document that is not stored yet.
 NEW_DOCUMENT: Fields = {"_id": str(UUID(int=0)), "_version": 1} | dict.fromkeys(
@@ -201,7 +203,10 @@ def check_patch(
 
 
 def fields_used(model: type, old: Fields) -> list[str]:
-    """The fields of a document that a model does not store, and whose whole values it reads."""
+    """The fields of a document that a model does not store, and whose whole values it reads.
+
+    If a changed value gives the same reading, the field has more than the model would store.
+    """
     if _reading(model, old) is None:
         return []
 
@@ -215,9 +220,7 @@ def fields_used(model: type, old: Fields) -> list[str]:
     used -= OWN_FIELDS | traits(model).names.keys()
 
     def is_whole(name: str) -> bool:
-        value = old[name]
-        parts = (old | {name: _without(value, it)} for it in value) if type(value) is dict else ()
-        return all(_stable(model, it) != reading for it in parts)
+        return all(_stable(model, old | {name: it}) != reading for it in _variants(old[name]))
 
     return sorted(filter(is_whole, used))
 
@@ -282,7 +285,8 @@ def _check_not_hidden(model: type, after: Fields, patch: Fields) -> None:
 def _hidden(model: type, document: Fields, name: str, source: str) -> InvalidValue:
     return refusal(
         f"{model.__name__} reads {name!r} of the document {document.get('_id')!r} from its field "
-        f"{source!r}; first store it in the present form with replace(id, get(id))"
+        f"{source!r}; first store it in the present form with replace(id, get(id)), and if that "
+        "keeps this field, change it or remove it with update(id, unset=[...])"
     )
 
 
@@ -327,6 +331,27 @@ def _set(model: type, record: Any) -> set[str]:
 
 def _without(value: Fields, name: str) -> Fields:
     return {other: it for other, it in value.items() if other != name}
+
+
+def _variants(value: Any) -> Iterator[object]:
+    """Values of the same type that differ a little, at the beginning or at the end."""
+    if type(value) in (int, float):
+        yield from {value - 1, value + 1} - {value}
+    elif type(value) is str:
+        for at in _ends([at for at, it in enumerate(value) if it.isalnum()]):
+            others = "12" if value[at].isdigit() else "ab"
+            yield value[:at] + others[value[at].lower() == others[0]] + value[at + 1 :]
+    elif type(value) is list:
+        for at in _ends(range(len(value))):
+            yield from ([*value[:at], it, *value[at + 1 :]] for it in _variants(value[at]))
+    elif type(value) is dict:
+        yield from (_without(value, name) for name in value)
+        for name in _ends(list(value)):
+            yield from (value | {name: it} for it in _variants(value[name]))
+
+
+def _ends(items: Sequence[T]) -> set[T]:
+    return {*items[:1], *items[-1:]}
 
 
 def _unparametrized(record: object) -> type:

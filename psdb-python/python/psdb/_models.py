@@ -64,6 +64,8 @@ class Field(NamedTuple):
     preferred: tuple[Place, ...] = ()
     #: The pydantic model around it, if that gives aliases to plain classes.
     owner: Any = None
+    #: Whether a validator may make its value of a stored one that has another type.
+    is_parsed: bool = False
 
 
 class _Mismatch(Exception):
@@ -163,7 +165,8 @@ def _fields(model: Any, owner: Any, arguments: tuple[Any, ...]) -> dict[str, Fie
             ).values()
             is_spare = is_spare and name in _pydantic.input_names(model, name)
             field = Field(stored, annotation, it.is_required(), default, places, owner=owner)
-            found[name] = field._replace(spares=((name,),) if is_spare else ())
+            spares, is_parsed = ((name,),) if is_spare else (), _pydantic.parses_field(model, name)
+            found[name] = field._replace(spares=spares, is_parsed=is_parsed)
         return found
 
     hints = _hints_for(model, arguments)

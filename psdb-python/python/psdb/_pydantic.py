@@ -184,14 +184,29 @@ def bounds(model: Any, name: str) -> list[str] | None:
 @functools.lru_cache(maxsize=4096)
 def field_validator(model: Any, name: str) -> Callable[[Any], Any]:
     """The validation of one field without the others, which pydantic does not offer."""
-    whole = model.__pydantic_core_schema__
-    own = next(it for it in _schemas(whole) if it.get("cls") is model and "schema" in it)
-    known = _fields_in(own)
-
-    definitions = whole.get("definitions", [])
-    schema = {"type": "definitions", "schema": known[name]["schema"], "definitions": definitions}
+    own = _own_schema(model)
+    definitions = model.__pydantic_core_schema__.get("definitions", [])
+    field = _fields_in(own)[name]["schema"]
+    schema = {"type": "definitions", "schema": field, "definitions": definitions}
     validator: Any = sys.modules["pydantic_core"].SchemaValidator(schema, own.get("config"))
     return lambda value: validator.validate_python(value)
+
+
+def parses_field(model: Any, name: str) -> bool:
+    """Whether code of a model gets the stored value of a field, so that it may have any type."""
+    schema = _fields_in(_own_schema(model)).get(name, {}).get("schema")
+    while schema:
+        function = schema.get("function", {}).get("function")
+        if schema["type"] in (*_EARLY_FUNCTIONS, "json") and not _is_of_pydantic(function):
+            return True
+        schema = schema["type"] in ("default", "nullable", "function-after") and schema["schema"]
+    return False
+
+
+def _own_schema(model: Any) -> dict[str, Any]:
+    """Empty for a model that makes its schema by itself."""
+    schemas = _schemas(model.__pydantic_core_schema__)
+    return next((it for it in schemas if it.get("cls") is model and "schema" in it), {})
 
 
 def _plain_classes(model: Any) -> Iterator[dict[str, Any]]:

@@ -30,9 +30,9 @@ def check_read(skipped: Skipped) -> None:
     if skipped and UNREAD in skipped[2]:
         name = skipped[2].split(UNREAD, 1)[1].split("'")[0]
         raise InvalidValue(
-            f"the document {skipped[1]!r} lacks the field {name!r}, which its model may take from "
-            "a validator, another name or a default; store such documents in the present form with "
-            "replace(id, get(id)), or ask without the model to see stored values"
+            f"the document {skipped[1]!r} lacks the field {name!r} in the form that its model "
+            "makes by a validator, another name or a default; store such documents in the present "
+            "form with replace(id, get(id)), or ask without the model to see stored values"
         )
 
 

@@ -20,7 +20,7 @@ from .._values import OWN_FIELDS, OWN_TIMES
 from .._warnings import UNREAD
 from . import shapes
 from .refusal import Refusal
-from .shapes import UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
+from .shapes import COLLECTIONS, UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row
 from .terms import Encode, Parameter, Term
 
 # Takes itself, a value and a place. Returns the value there in a list, which may be empty.
@@ -50,6 +50,10 @@ class FieldReader:
         self._reads_spare_names = True
         #: Whether a missing field raises if a validator could supply it.
         self._has_guards = True
+        #: The key that is missed for a collection that is stored as a text; `None` for no check.
+        self._text_error: str | None = None
+        #: What a filter checks first. Inside its reads, that would hide them from indexes.
+        self._preconditions: dict[str, None] | None = None
 
     def finished(self) -> FieldReader:
         """Returns what a text needs, without the outside values that a writer has."""
@@ -137,7 +141,23 @@ class FieldReader:
             missing = self._constant(name, field.default) if has_default else text
             text = self._first_of(owner, field, missing)
         shape = self._shape_of(field, is_own)
+        text = self._unless_text(owner, field, text)
         return Term(text, shape, is_own_time=self._is_own_time(owner, key), field=field)
+
+    def _unless_text(self, owner: Term, field: Field, text: str) -> str:
+        """Lets the read of a collection raise if it is stored as a text that a validator parses.
+
+        A lambda would otherwise take the characters for the items.
+        """
+        is_collection = shapes.of_annotation(field.annotation).kind in (*COLLECTIONS, dict)
+        if not (field.is_parsed and is_collection and self._text_error):
+            return text
+        error = f"{{}}[{self._text_error.format(field.stored_name)!r}]"
+        if self._preconditions is None or owner is not self._document:
+            return f"({error} if type({text}) is str else {text})"
+        value = self._first_of(owner, field, "None")
+        self._preconditions[f"(type({value}) is not str or {error})"] = None
+        return text
 
     def _has_choices(self, owner: Term, field: Field) -> bool:
         is_spare = bool(field.spares) and self._reads_spare_names

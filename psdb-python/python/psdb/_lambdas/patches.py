@@ -11,6 +11,10 @@ from .outside import Outside
 
 #: Begins the key that a guard misses. A lambda has no other way to raise an error with a message.
 GUARD = "psdb guard: "
+STORED_AS_TEXT = GUARD + (
+    "the field {} is stored as a text that only its model can read; first store the document in "
+    "the present form with replace(id, get(id))"
+)
 
 # Takes itself, an `alias_table`, a value, and the number of its layout.
 _RENAME = """lambda f, t, v, m: v if m is None

@@ -13,18 +13,17 @@ import ast
 import contextlib
 import re
 import typing
-from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
+from collections.abc import Callable, Iterator, Sequence
 from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
 
-from .._errors import InvalidQuery
 from .._models import Field, is_model, is_typed_dict, parts_of
 from .._names import alias_table, renamed_attributes
 from .._pydantic import is_root
 from .._values import OWN_FIELDS, Real
 from .._warnings import UNREAD
-from . import calls, patches, shapes
+from . import calls, encoders, patches, shapes
 from .calls import Argument, Function, Spread, iterated
 from .comparisons import check_comparable, compare
 from .equality import ObjectComparer
@@ -91,7 +90,6 @@ _SYMBOLS: dict[type, str] = {
     **{ast.Is: "is", ast.IsNot: "is not", ast.In: "in", ast.NotIn: "not in"},
 }
 _TIME_PARTS = {"hour": "0:2", "minute": "3:5", "second": "6:8", "microsecond": "9:"}
-_VIEWS = (KeysView, ValuesView, ItemsView)
 #: In place of a key: a loop reads each item, or only the length or the presence of a value counts.
 _EACH, _NO_ENTRY = ast.Constant(...), ast.Constant(...)
 _DICT_METHODS = ("get", "keys", "values", "items")
@@ -126,10 +124,14 @@ class Writer(ObjectComparer):
             self._has_guards = False
         elif purpose == "index" and attribute_path(node) is not None:
             self._reads_spare_names = self._has_guards = False
+        if purpose not in ("rule", "index"):
+            self._text_error = patches.STORED_AS_TEXT if purpose == "patch" else UNREAD + "{}"
         if purpose == "result":
             self._results = set(_passed_on(node))
         if purpose in ("condition", "rule"):
-            return f"{head}: {self._condition(node).text}", UNKNOWN
+            self._preconditions = {}
+            condition = self._condition(node).text
+            return f"{head}: {' and '.join([*self._preconditions, condition])}", UNKNOWN
         if purpose != "patch" or not isinstance(model, type) or not is_model(model):
             return _finished(head, self._term(node, is_owner=True), purpose)
 
@@ -258,21 +260,21 @@ class Writer(ObjectComparer):
         if shape.kind is Named:
             return Term(f"({shape.detail})", shape)
         if shape == shapes.MONTHS:
-            months, days = encoded(_months), encoded(_days)
+            months, days = encoded(encoders.months), encoded(encoders.days)
             return Term(f"relativedelta(months={months}, days={days})", DURATION)
         if shape == shapes.NAMED_ZONE:
-            return Term(f"ZoneInfo({encoded(_zone_name)})", COMPUTED)
+            return Term(f"ZoneInfo({encoded(encoders.zone_name)})", COMPUTED)
         if shape.kind is timedelta:
-            return Term(f"timedelta(microseconds={encoded(_microseconds)})", shape)
+            return Term(f"timedelta(microseconds={encoded(encoders.microseconds)})", shape)
         if shape.kind is timezone:
-            return Term(f"timezone(timedelta(microseconds={encoded(_offset)}))", COMPUTED)
+            return Term(f"timezone(timedelta(microseconds={encoded(encoders.offset)}))", COMPUTED)
         if shape.kind is range:
-            return Term(f"range(*{encoded(_bounds)})", COMPUTED)
+            return Term(f"range(*{encoded(encoders.bounds)})", COMPUTED)
         if shape.kind is dict and not issubclass(shape.parts[0].kind, str):
             key = hashable(Term("k", shape.parts[0]))
-            text = f"{{{key.text}: v for k, v in {encoded(_pairs)}}}"
+            text = f"{{{key.text}: v for k, v in {encoded(encoders.pairs)}}}"
             return Term(text, shape._replace(parts=(key.shape, shape.parts[1])), encoded)
-        return Term(encoded(_listed if shape.kind in (list, set) else None), shape, encoded)
+        return Term(encoded(encoders.listed if shape.kind in (list, set) else None), shape, encoded)
 
     def _raised(self, node: Outside, error: Exception) -> Term:
         """Raises now what Python would raise for every document. Otherwise PSDB raises later."""
@@ -622,12 +624,12 @@ class Writer(ObjectComparer):
 
     def _stored_path(self, node: ast.expr) -> Term:
         """Reads a path as a search index on it does."""
-        before = self._reads_spare_names, self._has_guards
-        self._reads_spare_names = self._has_guards = False
+        before = self._reads_spare_names, self._has_guards, self._text_error
+        self._reads_spare_names, self._has_guards, self._text_error = False, False, None
         try:
             return self._term(node)
         finally:
-            self._reads_spare_names, self._has_guards = before
+            self._reads_spare_names, self._has_guards, self._text_error = before
 
     def _get(self, owner: Term, key_node: ast.expr, defaults: list[Term]) -> Term:
         if not all(it.is_stored for it in owner.shape.parts[1:]):
@@ -959,40 +961,3 @@ def _foreign_value(name: str, value: object) -> Refusal:
     else:
         advice = "use one of its attributes, or convert it before the query"
     return _Placed(f"{name} is of the type {type(value).__name__}, which PSDB lacks; {advice}")
-
-
-def _microseconds(value: timedelta) -> int:
-    return value // timedelta.resolution
-
-
-def _months(distance: Any) -> int:
-    return int(12 * distance.years + distance.months)
-
-
-def _days(distance: Any) -> int:
-    if distance != type(distance)(months=_months(distance), days=int(distance.days)):
-        raise InvalidQuery(f"PSDB has only years, months and whole days of {distance!r}")
-    return int(distance.days)
-
-
-def _zone_name(zone: Any) -> str:
-    if zone.key is None:
-        raise InvalidQuery("PSDB knows a time zone by its name, and this one has none")
-    return str(zone.key)
-
-
-def _offset(zone: timezone) -> int:
-    return _microseconds(zone.utcoffset(None))
-
-
-def _bounds(value: range) -> list[int]:
-    return [value.start, value.stop, value.step]
-
-
-def _pairs(value: Mapping[object, object]) -> list[object]:
-    return list(value.items())
-
-
-def _listed(value: Any) -> object:
-    """The views of a dict have an order, which a stored set would lose."""
-    return value if type(value) is list or not isinstance(value, _VIEWS) else list(value)
