@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NotRequired
 
@@ -38,6 +38,8 @@ class OpenPrices(BaseModel, extra="allow"):
 @dataclass(frozen=True)
 class Link:
     _id: str | None = None
+    clicks: int = field(default=0, compare=False)
+    labels: frozenset[int] = frozenset()
 
 
 class Offer(BaseModel):
@@ -52,7 +54,7 @@ class Offer(BaseModel):
 
 PRICE: Price = {"cents": 1, "until": NOON}
 COMMENT = Comment(at=NOON, replies=[Comment(at=NOON)])
-OPEN, LINK = Open(at=NOON, more=0), Link("a")
+OPEN, LINK = Open(at=NOON, more=0), Link("a", 5, frozenset({1, 8}))
 
 
 @pytest.fixture
@@ -63,7 +65,8 @@ def offers(psdb_client):
         reply = {"at": at} | [{}, {"likes": 0}][n // 3]
         fields = {"price": price, "prices": [price, {"cents": 1}], "by_land": {"no": price}}
         fields |= {"pair": [price, 1], "comment": {"at": at, "replies": [reply]}}
-        raw.insert(fields | {"open": {"at": at, "more": n // 3}, "link": {"_id": "ab"[n % 2]}})
+        fields["link"] = {"_id": "ab"[n % 2], "clicks": n, "labels": [8, 1]}
+        raw.insert(fields | {"open": {"at": at, "more": n // 3}})
     return raw.with_model(Offer)
 
 
@@ -107,7 +110,16 @@ class Hook(BaseModel, alias_generator=to_camel):
     url: str
 
 
+class Caseless(BaseModel):
+    text: str
+
+    def __eq__(self, other):
+        return self.text.lower() == other.text.lower()
+
+
 class Alerts(BaseModel):
+    names: list[Caseless] = []
+    by_hour: dict[int, Mail] = {}
     mail: Mail
     targets: list[Hook | Mail]
     links: frozenset[Link] = frozenset()
@@ -121,11 +133,14 @@ MAIL = Mail(retryMax=1)
     ("key", "advice"),
     [
         (lambda a: len(a.links | {LINK}), "no objects in sets"),
+        (lambda a: a.names[0] == a.names[1], "has its own __eq__"),
+        (lambda a: a.by_hour.get(9), "keys of a stored dict are texts"),
+        (lambda a: a.by_hour == {9: MAIL}, "keys of a stored dict are texts"),
         (lambda a: MAIL in a.targets, "whether a value is a Mail; compare their fields"),
         (lambda a: [a.mail, 1][0].retry_max, "one stores 'retry_max' as 'retryMax'"),
     ],
 )
-def test_what_would_skip_each_document_is_refused(psdb_client, key, advice):
+def test_what_would_miss_documents_is_refused(psdb_client, key, advice):
     alerts = psdb_client.create("alerts", model=Alerts)
     with pytest.raises(psdb.InvalidQuery, match=advice):
         alerts.create_index(key, name="key", unique=True)

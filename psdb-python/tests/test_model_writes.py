@@ -1313,6 +1313,7 @@ def test_a_refused_unique_index_is_not_left_in_a_database_that_exists(psdb_clien
         ("DE123", bool, True),
         ("DE123", lambda it: it[:2], True),
         (18, lambda it: it >= 18, True),
+        ("banned", lambda it: it not in ("banned", "expired"), True),
         (["a", "b"], len, True),
         ({"city": "Oslo"}, lambda it: "city" in it, True),
         ("Ada Lovelace", lambda it: it.split(), False),
@@ -1372,6 +1373,13 @@ def test_a_lambda_does_not_take_the_characters_of_a_text_for_a_list(raw):
     tagged.replace("a", tagged.get("a"))
     assert [call() for call, _ in calls] == [result for _, result in calls]
     assert (tagged.get("a").tags, tagged.get("a").size) == (["ab", "c", "new"], 2)
+
+
+def test_a_change_of_many_that_meets_such_a_text_says_how_many_it_changed(raw):
+    raw.insert_many([{"tags": "a,b"}, {"tags": ["a"]}, {"tags": ["a"]}])
+    with pytest.raises(psdb.PartlyDone, match=r"replace\(id, get\(id\)\)") as raised:
+        raw.with_model(Tagged).delete_many(lambda t: "a" in t.tags)
+    assert (raised.value.details, len(raw)) == ({"changed": 2}, 1)
 
 
 def test_an_index_serves_a_list_that_has_a_validator(psdb_client):

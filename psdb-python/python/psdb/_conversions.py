@@ -66,7 +66,8 @@ def check_unconverted(model: type, given: Fields, read: Any) -> None:
     if name := _differing(given, values):
         raise refusal(
             f"{model.__name__} would read the value {given[name]!r:.60} of {name!r} as "
-            f"{values[name]!r:.60}; give or compute that value"
+            f"{values[name]!r:.60}; give or compute that value, or if it comes from an old field, "
+            "first store the document in the present form with replace(id, get(id))"
         )
 
 

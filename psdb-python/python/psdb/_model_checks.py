@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import itertools
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 from uuid import UUID
@@ -205,7 +206,7 @@ def check_patch(
 def fields_used(model: type, old: Fields) -> list[str]:
     """The fields of a document that a model does not store, and whose whole values it reads.
 
-    If a changed value gives the same reading, the field has more than the model would store.
+    If two values give the same reading, the field has more than the model would store.
     """
     if _reading(model, old) is None:
         return []
@@ -220,7 +221,8 @@ def fields_used(model: type, old: Fields) -> list[str]:
     used -= OWN_FIELDS | traits(model).names.keys()
 
     def is_whole(name: str) -> bool:
-        return all(_stable(model, old | {name: it}) != reading for it in _variants(old[name]))
+        others = filter(None, (_stable(model, old | {name: it}) for it in _variants(old[name])))
+        return all(a != b for a, b in itertools.combinations([reading, *others], 2))
 
     return sorted(filter(is_whole, used))
 

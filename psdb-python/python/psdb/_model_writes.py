@@ -49,7 +49,7 @@ from ._names import (
 from ._native import path_names, path_texts, stored
 from ._runner import Steps
 from ._values import OWN_FIELDS
-from ._warnings import check_read
+from ._warnings import check_read, unread
 
 Query = tuple[Any, ...]
 W = TypeVar("W", bound=Callable[..., Steps[Any]])
@@ -186,6 +186,8 @@ class ModelWrites:
         if skipped and GUARD in skipped[2]:
             said = f"{_said_by_guard(skipped[2])} on document {skipped[1]!r}"
             raise _partly(count, f"{skipped[0]} were not: {said}") if count else refusal(said)
+        if count and (cause := unread(skipped)):
+            raise _partly(count, cause)
         return count, skipped
 
     def upsert_by(self, index: str, given: object, fields: Fields) -> Steps[Any]:

@@ -194,13 +194,17 @@ def field_validator(model: Any, name: str) -> Callable[[Any], Any]:
 
 def parses_field(model: Any, name: str) -> bool:
     """Whether code of a model gets the stored value of a field, so that it may have any type."""
-    schema = _fields_in(_own_schema(model)).get(name, {}).get("schema")
-    while schema:
-        function = schema.get("function", {}).get("function")
-        if schema["type"] in (*_EARLY_FUNCTIONS, "json") and not _is_of_pydantic(function):
-            return True
-        schema = schema["type"] in ("default", "nullable", "function-after") and schema["schema"]
-    return False
+    field = _fields_in(_own_schema(model)).get(name)
+    return field is not None and _parses(field["schema"])
+
+
+def _parses(schema: dict[str, Any]) -> bool:
+    if schema["type"] in ("default", "nullable", "function-after"):
+        return _parses(schema["schema"])
+    if schema["type"] == "union":
+        return any(_parses(it[0] if isinstance(it, tuple) else it) for it in schema["choices"])
+    function = schema.get("function", {}).get("function")
+    return schema["type"] in (*_EARLY_FUNCTIONS, "json") and not _is_of_pydantic(function)
 
 
 def _own_schema(model: Any) -> dict[str, Any]:

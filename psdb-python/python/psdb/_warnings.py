@@ -25,15 +25,22 @@ def warn(message: str, category: type[Warning] = SkippedWarning) -> None:
     warnings.warn(message, category, stacklevel=level)
 
 
+def unread(skipped: Skipped) -> str | None:
+    """The message if a lambda needed a field that only the model can supply."""
+    if not skipped or UNREAD not in skipped[2]:
+        return None
+    name = skipped[2].split(UNREAD, 1)[1].split("'")[0]
+    return (
+        f"the document {skipped[1]!r} lacks the field {name!r} in the form that its model makes by "
+        "a validator, another name or a default; store such documents in the present form with "
+        "replace(id, get(id)), or ask without the model to see stored values"
+    )
+
+
 def check_read(skipped: Skipped) -> None:
-    """Raises if a lambda needed a field that only the model can supply."""
-    if skipped and UNREAD in skipped[2]:
-        name = skipped[2].split(UNREAD, 1)[1].split("'")[0]
-        raise InvalidValue(
-            f"the document {skipped[1]!r} lacks the field {name!r} in the form that its model "
-            "makes by a validator, another name or a default; store such documents in the present "
-            "form with replace(id, get(id)), or ask without the model to see stored values"
-        )
+    """Raises if a lambda needed such a field."""
+    if message := unread(skipped):
+        raise InvalidValue(message)
 
 
 def warn_of_skipped(skipped: Skipped) -> None:

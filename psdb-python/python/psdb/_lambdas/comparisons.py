@@ -16,6 +16,7 @@ from .shapes import (
     MOMENTS,
     NO_KEYS,
     NONE,
+    NUMBER_KEY,
     SCALARS,
     Computed,
     Either,
@@ -95,6 +96,8 @@ def check_comparable(a: Shape, b: Shape) -> None:
             check_comparable(*pair)
 
     for one, other in ((a, b), (b, a)):
+        if one == NUMBER_KEY and other.kind in (int, float, Computed):
+            raise Refusal("the keys of a stored dict are texts; write str(...) around the number")
         if other.kind in (one.kind, Unknown, NONE.kind):
             continue
         if is_decimal(one):

@@ -7,13 +7,15 @@ model drops, or with another spelling of a time. So both sides become dicts of o
 from __future__ import annotations
 
 import ast
+from collections.abc import Iterable
 
 from .._models import fields, is_model, is_typed_dict
 from .._names import keeps_others
 from .._pydantic import is_validated
 from .._values import OWN_FIELDS
 from .fields import FieldReader, model_of
-from .shapes import UNKNOWN, Shape, has_spelled, item_of
+from .refusal import Refusal
+from .shapes import NUMBER_KEY, UNKNOWN, Shape, has_spelled, item_of
 from .terms import Term, stored
 
 
@@ -47,6 +49,8 @@ class ObjectComparer(FieldReader):
         name, around = f"value_{len(outer)}", (*outer, shape._replace(may_be_none=False))
         if shape.kind in (list, tuple, dict) and shape.is_stored and shape.parts:
             return self._items_as_read(text, shape, around)
+        if shape.kind is set and shape.is_stored and item_of(shape).kind in (int, float, str):
+            return f"({text} and sorted(set({text})))"
         if not is_model(shape.kind):
             return text
         own = f"read_{around.index(around[-1])}"
@@ -63,7 +67,8 @@ class ObjectComparer(FieldReader):
         model, name = value.shape.kind, value.text
         known = fields(model, value.shape.owner, value.shape.arguments)
         entries, optional = [], []
-        for attribute, field in known.items():
+        for attribute in _compared_fields(model, known):
+            field = known[attribute]
             key = field.stored_name
             read = self._field(value, attribute, field)
             if key in OWN_FIELDS and not is_typed_dict(model):
@@ -100,11 +105,25 @@ class ObjectComparer(FieldReader):
         return f"(None if {text} is None else {made})" if shape.may_be_none else made
 
 
+def _compared_fields(model: type, names: Iterable[str]) -> list[str]:
+    """The fields that `==` of a model looks at."""
+    code = getattr(model.__eq__, "__code__", None)
+    # The module `dataclasses` makes the method of a text.
+    if code and code.co_filename != "<string>" and model.__eq__.__module__ != "pydantic.main":
+        raise Refusal(f"{model.__name__} has its own __eq__; compare its fields")
+    declared = getattr(model, "__dataclass_fields__", {})
+    return [name for name in names if name not in declared or declared[name].compare]
+
+
 def _are_alike(a: Shape, b: Shape) -> bool:
     """Whether two values have objects of the same models in the same places."""
     if is_model(a.kind) or is_model(b.kind):
         return a.kind is b.kind or (issubclass(a.kind, dict) and issubclass(b.kind, dict))
-    if a.kind is not b.kind or a.kind not in (list, tuple, dict):
+    if a.kind is not b.kind or a.kind not in (list, tuple, dict) or _has_other_keys(a, b):
         return False
     pairs = zip(a.parts, b.parts, strict=True) if len(a.parts) == len(b.parts) else ()
     return any(_are_alike(*it) for it in pairs or [(item_of(a), item_of(b))])
+
+
+def _has_other_keys(a: Shape, b: Shape) -> bool:
+    return NUMBER_KEY in (a.parts[0], b.parts[0]) and a.parts[0].kind is not b.parts[0].kind

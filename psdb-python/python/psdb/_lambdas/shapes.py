@@ -107,6 +107,8 @@ NONE = Shape(types.NoneType)
 STR = Shape(str)
 #: The keys of an empty dict.
 NO_KEYS = Shape(str, detail="none")
+#: A key that a model reads as an integer. It is stored as a text.
+NUMBER_KEY = Shape(str, detail="number")
 MOMENT = Shape(Moment, is_stored=False)
 DURATION = Shape(timedelta)
 #: A `relativedelta`.
@@ -270,7 +272,8 @@ def of_annotation(annotation: Any, depth: int = 0) -> Shape:
     if cls in SCALARS:
         return Shape(cls)
     if cls is dict:
-        return Shape(dict, parts if len(parts) == 2 else (STR, UNKNOWN))
+        key, value = parts if len(parts) == 2 else (STR, UNKNOWN)
+        return Shape(dict, (NUMBER_KEY if key == Shape(int) else key, value))
     for base, kind in ((list, list), (tuple, tuple), (Set, set)):
         if issubclass(cls, base):
             return Shape(kind, parts or (UNKNOWN,), detail=_field_names(cls))
