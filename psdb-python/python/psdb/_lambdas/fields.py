@@ -149,9 +149,11 @@ class FieldReader:
 
         A lambda would otherwise take the characters for the items.
         """
-        is_collection = shapes.of_annotation(field.annotation).kind in (*COLLECTIONS, dict)
-        if not (field.is_parsed and is_collection and self._text_error):
+        if not (field.is_parsed and self._text_error):
             return text
+        if shapes.of_annotation(field.annotation).kind not in (*COLLECTIONS, dict):
+            return text
+
         error = f"{{}}[{self._text_error.format(field.stored_name)!r}]"
         if self._preconditions is None or owner is not self._document:
             return f"({error} if type({text}) is str else {text})"
