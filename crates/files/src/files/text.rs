@@ -36,8 +36,8 @@ const UTF16_ADVICE: &str = "if it is UTF-16, add --encoding utf-16le or utf-16be
 pub(crate) enum TextEncoding {
     /// One that browsers know.
     Standard(&'static Encoding),
-    /// A code page of DOS, with its characters from 128.
-    Dos(&'static str),
+    /// ASCII and these characters from 128: those of a code page of DOS, or none.
+    Ascii(&'static str),
     /// UTF-16 in the order of bytes that its mark says.
     MarkedUtf16,
 }
@@ -54,14 +54,16 @@ impl TextEncoding {
         let page = prefixes.iter().find_map(|prefix| short.strip_prefix(prefix)).unwrap_or(&short);
 
         let label = match page {
-            "437" => return Some(TextEncoding::Dos(CP437)),
-            "850" => return Some(TextEncoding::Dos(CP850)),
-            "852" => return Some(TextEncoding::Dos(CP852)),
+            // Browsers read these as Windows-1252.
+            "ascii" | "usascii" | "ansix3.41968" | "20127" => return Some(TextEncoding::Ascii("")),
+            "437" => return Some(TextEncoding::Ascii(CP437)),
+            "850" => return Some(TextEncoding::Ascii(CP850)),
+            "852" => return Some(TextEncoding::Ascii(CP852)),
             "65001" | "utf8sig" | "utf8bom" | "utf8mb3" | "utf8mb4" => "utf-8",
             "utf16" | "ucs2" => return Some(TextEncoding::MarkedUtf16),
             "1200" | "utf16le" => "utf-16le",
             "1201" | "utf16be" => "utf-16be",
-            "ansi" | "usascii" | "28591" => "windows-1252",
+            "ansi" | "28591" => "windows-1252",
             "latin7" => "iso-8859-13",
             "latin9" => "iso-8859-15",
             "866" => "ibm866",
@@ -127,7 +129,7 @@ pub(super) fn as_utf8(
         Some(TextEncoding::Standard(encoding)) => {
             Decoding::Standard(Box::new(encoding.new_decoder_without_bom_handling()))
         }
-        Some(TextEncoding::Dos(characters)) => Decoding::Dos(characters.chars().collect()),
+        Some(TextEncoding::Ascii(characters)) => Decoding::Ascii(characters.chars().collect()),
         Some(TextEncoding::MarkedUtf16) => {
             let reason = "line 1 has no byte order mark; use --encoding utf-16le or utf-16be";
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
@@ -150,8 +152,9 @@ struct DecodedText {
 /// What becomes of the next bytes.
 enum Decoding {
     Standard(Box<Decoder>),
-    Dos(Vec<char>),
-    Malformed(&'static Encoding),
+    Ascii(Vec<char>),
+    /// The next byte is not valid in the encoding with this name.
+    Malformed(&'static str),
     End,
 }
 
@@ -169,30 +172,32 @@ impl DecodedText {
                     bytes.is_empty(),
                 );
                 if let DecoderResult::Malformed(..) = result {
-                    self.decoding = Decoding::Malformed(decoder.encoding());
+                    self.decoding = Decoding::Malformed(decoder.encoding().name());
                 } else if bytes.is_empty() {
                     self.decoding = Decoding::End;
                 }
                 (read, text)
             }
-            Decoding::Dos(characters) => {
+            Decoding::Ascii(characters) => {
                 let bytes = self.source.fill_buf()?;
                 let character = |byte: &u8| match byte.checked_sub(128) {
-                    Some(position) => characters[usize::from(position)],
-                    None => char::from(*byte),
+                    Some(position) => characters.get(usize::from(position)).copied(),
+                    None => Some(char::from(*byte)),
                 };
-                let text: String = bytes.iter().map(character).collect();
-                if bytes.is_empty() {
+                let text: String = bytes.iter().map_while(character).collect();
+                let read = text.chars().count();
+                if read < bytes.len() {
+                    self.decoding = Decoding::Malformed("ASCII");
+                } else if bytes.is_empty() {
                     self.decoding = Decoding::End;
                 }
-                (bytes.len(), text)
+                (read, text)
             }
             Decoding::Malformed(encoding) => {
                 let line = 1 + self.line_ends[0].max(self.line_ends[1]);
                 let reason = format!(
-                    "line {line} is not valid {}; name the encoding of the file with --encoding, \
-                     such as windows-1252, windows-1251 or shift_jis",
-                    encoding.name()
+                    "line {line} is not valid {encoding}; name the encoding of the file with \
+                     --encoding, such as windows-1252, windows-1251 or shift_jis"
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
@@ -249,6 +254,7 @@ mod tests {
             ("latin-1 Latin_1 ISO8859-1 iso_8859_1 cp1252 win1252 1252 ANSI", &b"\xe9"[..], "é"),
             ("utf-8-sig utf_8_sig UTF8 utf8mb4 cp65001", b"\xef\xbb\xbf\xc3\xa9", "é"),
             ("utf_16_le utf16le cp1200", b"\xe9\0", "é"),
+            ("ascii us_ascii cp20127", b"a\x7f", "a\x7f"),
             ("utf-16-be", b"\0\xe9", "é"),
             ("cp437 IBM437 437", b"a\x81\x9b\xff", "aü¢\u{a0}"),
             ("cp850 oem-850", b"\x9b\xe1", "øß"),
@@ -315,6 +321,9 @@ mod tests {
         for (bytes, name, valid, reason) in [
             (&b"\xc3\xab\n\xe6\x9d"[..], None, "ë\n", "line 2 is not valid UTF-8"),
             (b"\x93\x8c\n\x93\n", Some("sjis"), "東\n", "line 2 is not valid Shift_JIS"),
+            (b"n\na\xc6\xe0", Some("ascii"), "n\na", "line 2 is not valid ASCII"),
+            (b"\xc3\xab", Some("US-ASCII"), "", "line 1 is not valid ASCII"),
+            (b"\x80", Some("ANSI_X3.4-1968"), "", "line 1 is not valid ASCII"),
             (b"\0a\0\n", Some("UTF-16"), "", "line 1 has no byte order mark"),
             (b"\xff\xfea\0\0\xd8a\0", None, "a", "line 1 is not valid UTF-16LE"),
         ] {
