@@ -4,9 +4,8 @@
 //! |---|---|
 //! | nothing, null or 0, which mean "never" | any |
 //! | a text with an offset that `datetime.fromisoformat` reads | any |
-//! | a number that is in the years 1973 to 11476 as seconds | `seconds` |
-//! | a number that is in those years as milliseconds | `milliseconds` |
-//! | a number that is in those years in only one of these ways | `auto` |
+//! | a number that is in the years 2001 to 11476 as seconds | `seconds`, `auto` |
+//! | a number that is in those years as milliseconds | `milliseconds`, `auto` |
 //!
 //! Writes of unclear values are refused, but older documents may have them. With `auto` these never
 //! expire. The other units read a text without an offset as UTC, and have no last year. Parts of a
@@ -25,10 +24,10 @@ use crate::codec::entry::Compute;
 use crate::types::date_time::DateTime;
 use crate::types::{Error, FieldPath, Timestamp, Value};
 
-/// The numbers that can be times. They include the last second of 9999, which many programs write
-/// for "never". As milliseconds it would be in 1978.
-const SECONDS: Range<f64> = 1e8..3e11;
-const MILLISECONDS: Range<f64> = 1e11..3e14;
+/// The numbers that can be times. They leave out durations of up to 31 years, which as times would
+/// be long past. They include the last second of 9999, which many programs write for "never".
+const SECONDS: Range<f64> = 1e9..3e11;
+const MILLISECONDS: Range<f64> = 1e12..3e14;
 
 /// What the numbers in the field of an expiry count, since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -38,7 +37,7 @@ pub enum TimeUnit {
     Milliseconds,
     /// Seconds, as Python's `time.time()` and JSON Web Tokens have them.
     Seconds,
-    /// Either, told apart by size: seconds from 10^8 to 10^11, milliseconds from 3 × 10^11 on.
+    /// Either, told apart by size: seconds from 10^9 to 3 × 10^11, milliseconds from 10^12 on.
     #[default]
     Auto,
 }
@@ -50,8 +49,6 @@ pub enum Unclear {
     NoZone,
     /// A number that is a time only in the other unit, which is this one.
     OtherUnit(TimeUnit),
-    /// A number that is a time in both units.
-    BothUnits,
     /// A number that is a time in neither unit.
     NoUnit,
     /// An array, at the end of the path or on its way.
@@ -72,12 +69,10 @@ impl TimeUnit {
 
     /// The unit that a number clearly has for an expiry with this one.
     fn of(self, number: f64) -> Result<TimeUnit, Unclear> {
-        let only = match (SECONDS.contains(&number), MILLISECONDS.contains(&number)) {
-            (false, false) => return Err(Unclear::NoUnit),
-            (true, true) if self == TimeUnit::Auto => return Err(Unclear::BothUnits),
-            (true, true) => self,
-            (true, false) => TimeUnit::Seconds,
-            (false, true) => TimeUnit::Milliseconds,
+        let only = match number {
+            _ if SECONDS.contains(&number) => TimeUnit::Seconds,
+            _ if MILLISECONDS.contains(&number) => TimeUnit::Milliseconds,
+            _ => return Err(Unclear::NoUnit),
         };
         if self == only || self == TimeUnit::Auto {
             Ok(only)
@@ -210,13 +205,9 @@ impl Unclear {
                 "a number of the size of milliseconds since 1970, but the expiry counts seconds; \
                  write seconds, or set the expiry with the unit 'auto'"
             }
-            Unclear::BothUnits => {
-                "a number that can be seconds or milliseconds since 1970; write null for never, or \
-                 set the expiry with the unit 'seconds' or 'milliseconds'"
-            }
             Unclear::NoUnit => {
                 "a number that is too small or too large for a time; write seconds or milliseconds \
-                 since 1970, or null for never"
+                 since 1970 and no duration, a text for a time before 2002, or null for never"
             }
             Unclear::Array => "an array in its path; write one time, outside of arrays",
             Unclear::NoTime => {
@@ -259,15 +250,19 @@ mod tests {
             ("1709208000000", Auto, Ok(Some(noon))),
             ("99999999999", Auto, Ok(Some(99_999_999_999_000))),
             ("253402300799", Seconds, Ok(Some(253_402_300_799_000))),
-            ("253402300799", Milliseconds, Ok(Some(253_402_300_799))),
+            ("253402300799", Auto, Ok(Some(253_402_300_799_000))),
             ("null", Auto, Ok(None)),
             ("0", Seconds, Ok(None)),
             ("0.0", Auto, Ok(None)),
-            ("253402300799", Auto, Err(Unclear::BothUnits)),
+            ("253402300799", Milliseconds, Err(Unclear::OtherUnit(Seconds))),
             ("1709208000", Milliseconds, Err(Unclear::OtherUnit(Seconds))),
             ("1709208000000", Seconds, Err(Unclear::OtherUnit(Milliseconds))),
             ("1709208000000000", Auto, Err(Unclear::NoUnit)),
             ("3600", Auto, Err(Unclear::NoUnit)),
+            ("315360000", Auto, Err(Unclear::NoUnit)),
+            ("315360000", Seconds, Err(Unclear::NoUnit)),
+            ("315360000000", Auto, Err(Unclear::NoUnit)),
+            ("315360000000", Milliseconds, Err(Unclear::NoUnit)),
             ("-1", Auto, Err(Unclear::NoUnit)),
             (r#""2024-02-29T12:00""#, Auto, Err(Unclear::NoZone)),
             (r#""2024-02-29""#, Auto, Err(Unclear::NoZone)),
