@@ -152,6 +152,16 @@ async fn an_interrupted_call_is_completed_by_the_next() {
     assert_eq!(rules(&items).await, [("stock".into(), STOCK.into(), true)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn unpacking_in_a_rule_is_no_power() {
+    let cluster = Cluster::memory().await.expect("opens");
+    let items = cluster.client().create_database("items").await.expect("creates");
+    let rule = "lambda d: {'w': 1, **d['size']}['w'] > 0 and len({**d['size']}) < 3";
+    items.set_rule("wide", rule).await.expect("it has no power");
+    items.insert_one(&json!({"size": {"h": 2}})).await.expect("it holds");
+    items.insert_one(&json!({"size": {"w": 0}})).await.expect_err("it is broken");
+}
+
 /// Rules are limited in number, size and language. They take no place of an index.
 #[tokio::test(start_paused = true)]
 async fn rules_have_limits_of_their_own() {

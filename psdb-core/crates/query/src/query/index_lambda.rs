@@ -237,6 +237,8 @@ pub(super) fn refused_word(tokens: &[Token]) -> Option<(u32, String)> {
         Some(format!("'{}', whose last digits differ between machines", name.name()))
     };
     let is_field = |at: usize| at > 0 && tokens[at - 1].kind == TokenKind::Op(".");
+    let unpacks =
+        |at: usize| at > 0 && matches!(tokens[at - 1].kind, TokenKind::Op("{" | "(" | ","));
     let found = |token: &Token| Some((token.column, "'re' or powers".to_owned()));
     tokens.iter().enumerate().find_map(|(at, token)| match &token.kind {
         TokenKind::Name(name) if name == "math" => {
@@ -246,7 +248,7 @@ pub(super) fn refused_word(tokens: &[Token]) -> Option<(u32, String)> {
         TokenKind::Name(name) if name == "ZoneInfo" && !is_field(at) => {
             Some((token.column, "'ZoneInfo', because the rules of time zones change".to_owned()))
         }
-        TokenKind::Op("**") => found(token),
+        TokenKind::Op("**") if !unpacks(at) => found(token),
         TokenKind::FString(pieces) => in_pieces(pieces),
         _ => None,
     })
