@@ -23,12 +23,10 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use crate::answer_end::{self, NextFrame, WatchedBody, Watcher, code_in};
-use crate::web::key_field;
+use crate::web::{PREFIX_BYTES, key_field};
 
 /// How long a refusal waits for the first message. Without it, the outcome is unknown.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The flag of compression and the length, which stand before each message of gRPC.
-const PREFIX_BYTES: usize = 5;
 /// More than a valid key has.
 const KEY_BYTES: usize = 128;
 /// The longest encoding of a number in protobuf.

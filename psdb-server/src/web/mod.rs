@@ -48,6 +48,7 @@ use crate::tls::{RemoteCaller, TlsCheck};
 use body::BodyBudget;
 use failure::HttpRefusal;
 pub(crate) use proxies::{Proxies, is_forwarded_from_outside};
+pub(crate) use request::PREFIX_BYTES;
 pub(crate) use routes::is_feed;
 use routes::{HttpRoute, ROUTES};
 pub(crate) use schema::key_field;

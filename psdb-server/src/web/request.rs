@@ -37,7 +37,7 @@ use crate::api::WholeAnswer;
 use crate::keyed_calls::with_unknown_outcome;
 
 /// The bytes before each message of gRPC: a flag, and its length.
-pub(super) const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 /// Stands in a path for a name that is in the query.
 const PLACEHOLDER: &str = "-";
 /// What a form, or a script without a preflight, can send.
