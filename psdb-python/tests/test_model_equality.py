@@ -117,6 +117,10 @@ class Caseless(BaseModel):
         return self.text.lower() == other.text.lower()
 
 
+# As in a class from `python -c`.
+Caseless.__eq__.__code__ = Caseless.__eq__.__code__.replace(co_filename="<string>")
+
+
 class Alerts(BaseModel):
     names: list[Caseless] = []
     by_hour: dict[int, Mail] = {}

@@ -1316,6 +1316,8 @@ def test_a_refused_unique_index_is_not_left_in_a_database_that_exists(psdb_clien
         ("banned", lambda it: it not in ("banned", "expired"), True),
         (["a", "b"], len, True),
         ({"city": "Oslo"}, lambda it: "city" in it, True),
+        ("gold", {"gold": "paid", "silver": "paid", "none": "free"}.__getitem__, True),
+        ("gold", {"gold": "gold", "silver": "silver"}.__getitem__, False),
         ("Ada Lovelace", lambda it: it.split(), False),
         (2.5, lambda it: round(it * 100), False),
         (["a", "b"], ",".join, False),

@@ -196,9 +196,8 @@ def check_patch(
         _check_not_hidden(model, after, patch)
     if is_computed and _pydantic.sees_document(model):
         # The lambda has not seen what a validator takes from other fields.
-        aliases = {place[0] for it in fields(model).values() for place in it.places}
         for source, names in _sources(model, old).items():
-            if source not in aliases and (missed := names & patch.keys()):
+            if source not in _aliases(model) and (missed := names & patch.keys()):
                 raise _hidden(model, old, min(missed), source)
     check_unconverted(model, {name: it for name, it in patch.items() if name in after}, record)
 
@@ -206,13 +205,14 @@ def check_patch(
 def fields_used(model: type, old: Fields) -> list[str]:
     """The fields of a document that a model does not store, and whose whole values it reads.
 
-    If two values give the same reading, the field has more than the model would store.
+    If two values give the same reading, the field has more than the model would store. If a
+    validator rejects all other values that are tried, only a copy shows that it has read all.
     """
     if _reading(model, old) is None:
         return []
 
     reading = _stable(model, old)
-    used = set(_sources(model, old))
+    used, aliases = set(_sources(model, old)), _aliases(model)
     for field in fields(model).values():
         # Of several aliases the first counts, also if the next one has the same value.
         first = next((place for place in field.places if place[0] in old), ())
@@ -221,7 +221,10 @@ def fields_used(model: type, old: Fields) -> list[str]:
     used -= OWN_FIELDS | traits(model).names.keys()
 
     def is_whole(name: str) -> bool:
-        others = filter(None, (_stable(model, old | {name: it}) for it in _variants(old[name])))
+        trials = [_stable(model, old | {name: it}) for it in _variants(old[name])]
+        others = [it for it in trials if it]
+        if trials and not others and name not in aliases:
+            return old[name] in reading.values()
         return all(a != b for a, b in itertools.combinations([reading, *others], 2))
 
     return sorted(filter(is_whole, used))
@@ -290,6 +293,11 @@ def _hidden(model: type, document: Fields, name: str, source: str) -> InvalidVal
         f"{source!r}; first store it in the present form with replace(id, get(id)), and if that "
         "keeps this field, change it or remove it with update(id, unset=[...])"
     )
+
+
+def _aliases(model: type) -> set[object]:
+    """The top-level names that pydantic reads for the fields of a model."""
+    return {place[0] for it in fields(model).values() for place in it.places}
 
 
 def _sources(model: type, document: Fields) -> dict[str, set[str]]:

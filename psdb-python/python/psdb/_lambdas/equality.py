@@ -108,8 +108,9 @@ class ObjectComparer(FieldReader):
 def _compared_fields(model: type, names: Iterable[str]) -> list[str]:
     """The fields that `==` of a model looks at."""
     code = getattr(model.__eq__, "__code__", None)
-    # The module `dataclasses` makes the method of a text.
-    if code and code.co_filename != "<string>" and model.__eq__.__module__ != "pydantic.main":
+    # The module `dataclasses` makes its methods inside a function of this name.
+    is_written = code and not code.co_qualname.startswith("__create_fn__.")
+    if is_written and model.__eq__.__module__ != "pydantic.main":
         raise Refusal(f"{model.__name__} has its own __eq__; compare its fields")
     declared = getattr(model, "__dataclass_fields__", {})
     return [name for name in names if name not in declared or declared[name].compare]
