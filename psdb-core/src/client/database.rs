@@ -497,7 +497,8 @@ impl<T: FromDocument> Database<T> {
     ///
     /// A value that was read from the database has its `_version` and `_created_at`. It then
     /// replaces only the document that was read. [`Error::VersionConflict`] says that another
-    /// client has changed it, or has deleted it and inserted another one.
+    /// client has changed it, or has deleted it and inserted another one. A value with an operator
+    /// of MongoDB, such as `$set`, is refused.
     pub fn replace_one<S: Serialize + ?Sized>(&self, id: &DocumentId, document: &S) -> WriteOne<T> {
         self.change(id, Change::Replace(Patch::of(document)))
     }

@@ -9,7 +9,9 @@ use super::write::check_next_version;
 use super::{check_limits, holds, unset};
 use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{DocumentChange, Edit, Expected, Fields, WriteOp};
-use crate::query::{BoundPrograms, Meter, Program, Purpose, check_names, computed_fields};
+use crate::query::{
+    BoundPrograms, Meter, Program, Purpose, check_names, check_replacement, computed_fields,
+};
 use crate::types::{DocumentId, Error, FieldPath, Result, Timestamp, Value};
 
 /// The mutation that an edit leads to.
@@ -125,6 +127,9 @@ impl Editor {
             if !holds(condition, stored.as_ref())? {
                 return Err(Error::DocumentExists { id: id.clone() });
             }
+        }
+        if let Action::Replace(NewFields::Given(fields)) = &self.action {
+            check_replacement(fields, stored.as_ref())?;
         }
         match stored {
             Some(stored) => self.change(stored, meter),

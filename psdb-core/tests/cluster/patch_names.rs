@@ -1,5 +1,5 @@
 //! Proves that no way of updating adds a name such as `$inc` or `a.b`, and that each can set one
-//! which the document has. A filter in the style of MongoDB is refused too.
+//! which the document has. A filter or a replacement in the style of MongoDB is refused too.
 
 use psdb_core::{Cluster, Database, DocumentId, Error, Result, lambda};
 use serde_json::{Value, json};
@@ -94,9 +94,35 @@ async fn the_lambda_in_the_error_does_what_was_meant() -> Result<()> {
         let new =
             pages.update_one(&id, shown.expect("it has both cures").0).returning_new().await?;
         assert_eq!(new.get(field).map(|it| it.to_json()).as_deref(), Some(expected), "{text}");
-        pages.replace_one(&id, &patch).await?;
+        pages.replace_one(&id, &lambda("lambda d: p").bind("p", &patch)).await?;
     }
     Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_is_no_update() -> Result<()> {
+    let cluster = three_and_three(7).start().await?;
+    let client = cluster.client();
+    let pages = client.create_database("pages").unique("n").await?;
+    let id = pages.insert_one(&json!({"n": 1, "name": "ada", "$inc": 0})).await?.id;
+    let new = DocumentId::from("new");
+    for update in [json!({"$set": {"n": 2}}), json!({"n": 2, "$set": {}}), json!({"$inc": {}})] {
+        for refused in [
+            pages.replace_one(&id, &update).await.map(drop),
+            pages.replace_one(&id, &update).returning_new().await.map(drop),
+            pages.replace_one(&new, &update).upsert().await.map(drop),
+            client
+                .transaction(async |tx| pages.within(&tx).replace_one(&id, &update).await.map(drop))
+                .await,
+        ] {
+            assert!(matches!(refused, Err(Error::InvalidDocument { .. })), "{update}: {refused:?}");
+        }
+    }
+    assert_eq!(pages.count_all().await?.count, 1);
+
+    let read = pages.get(&id).await?.expect("it exists");
+    assert_eq!(pages.replace_one_json(&id, &read.to_json()).await?.version, 2);
+    pages.replace_one(&id, &json!({"$schema": "x", "a.b": {"$set": 1}})).await.map(drop)
 }
 
 /// As a value of Python it would be true of every document.

@@ -20,7 +20,7 @@ use crate::client::transaction::Editing;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::format;
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
-use crate::query::{Arguments, Bindings, is_operator_or_path};
+use crate::query::{Arguments, Bindings, is_operator_or_path, is_update_operator};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
@@ -42,12 +42,15 @@ pub(crate) enum Change {
 
 impl Change {
     /// Whether only the stored document tells what the change does, or that it is refused. An
-    /// update may set a name such as `a.b`, but not add it.
+    /// update may set a name such as `a.b`, and a replacement keep `$inc`, but neither add it.
     fn depends_on_document(&self) -> bool {
         match self {
             Change::Update(Ok(Patch::Lambda(_))) | Change::Replace(Ok(Patch::Lambda(_))) => true,
             Change::Update(Ok(Patch::Fields(fields))) => {
                 fields.root().iter().any(|(name, _)| is_operator_or_path(name))
+            }
+            Change::Replace(Ok(Patch::Fields(fields))) => {
+                fields.root().iter().any(|(name, _)| is_update_operator(name))
             }
             _ => false,
         }

@@ -12,7 +12,7 @@ use super::{ImportOptions, OnConflict};
 use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
 use crate::files::document::ImportedDocument;
 use crate::internal::client::{UniqueValues, independent_runs};
-use crate::internal::codec::EncodedDocument;
+use crate::internal::codec::{EncodedDocument, ValueRef};
 use crate::internal::query::{is_operator_or_path, is_update_operator};
 use crate::{Database, DocumentId, Error, Result};
 
@@ -211,6 +211,23 @@ async fn change_all(database: &Database, on_conflict: OnConflict, round: &mut Ve
     join_all(changes).await;
 }
 
+/// Refuses a merge that would add `home.city` beside the object `home`. It is meant as a path.
+async fn check_no_path(database: &Database, id: &DocumentId, body: &EncodedDocument) -> Result<()> {
+    let Some(stored) = database.get(id).await? else { return Ok(()) };
+    let stored = stored.encoded();
+    for (name, _) in body.root().iter().filter(|(name, _)| stored.get(name).is_none()) {
+        let Some((first, _)) = name.split_once('.') else { continue };
+        if matches!(stored.get(first), Some(ValueRef::Object(_) | ValueRef::Array(_))) {
+            let reason = format!(
+                "a merge has no paths, so '{name:.60}' would be a field beside '{first:.60}'; give \
+                 the whole '{first:.60}', or change a part of it with update and a lambda"
+            );
+            return Err(Error::InvalidDocument { reason });
+        }
+    }
+    Ok(())
+}
+
 /// Changes one document. If it has expired or was deleted meanwhile, it is inserted.
 async fn change(
     database: &Database,
@@ -223,6 +240,7 @@ async fn change(
         let change = match on_conflict {
             // The names of a file are data, as in an insertion. A patch could not add `No.`.
             OnConflict::Merge if has(is_operator_or_path) && !has(is_update_operator) => {
+                check_no_path(database, id, body).await?;
                 database.replace_one(id, "lambda d: {**d, **row}").bind("row", &body.to_value())
             }
             OnConflict::Merge => database.update_one_json(id, &body.to_json()),

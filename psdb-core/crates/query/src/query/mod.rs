@@ -53,7 +53,9 @@ pub use execute::executor::id_of;
 pub use explain::plan_tree::PlanTree;
 pub use lambda::LAMBDA_MARK;
 pub use lambda::{Lambda, lambda};
-pub use patch::{check_names, computed_fields, is_operator_or_path, is_update_operator};
+pub use patch::{
+    check_names, check_replacement, computed_fields, is_operator_or_path, is_update_operator,
+};
 pub use pending::PendingDocuments;
 pub use predicate::{Predicate, Verdict};
 

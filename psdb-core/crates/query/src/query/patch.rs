@@ -77,15 +77,35 @@ pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument, is_given: bo
         is_operator_or_path(name)
             && (old.get(name).is_none() || is_given && is_update_operator(name))
     };
+    refuse_names(fields, is_refused, ("a patch", "write"))
+}
+
+/// Refuses fields that are given to replace those of `old`, if they are an update for MongoDB.
+///
+/// A document that has a field `$inc` can be read and stored again, with its other fields.
+pub fn check_replacement(fields: &EncodedDocument, old: Option<&EncodedDocument>) -> Result<()> {
+    let has_data = fields.root().iter().any(|(name, _)| !is_update_operator(name));
+    let is_kept = |name: &str| has_data && old.is_some_and(|old| old.get(name).is_some());
+    let is_refused = |name: &str| is_update_operator(name) && !is_kept(name);
+    refuse_names(fields, is_refused, ("a replacement", "use update, and write"))
+}
+
+/// Refuses `fields` for the first such name. The error says `what` they are, and the `cure`.
+fn refuse_names(
+    fields: &EncodedDocument,
+    is_refused: impl Fn(&str) -> bool,
+    (what, cure): (&str, &str),
+) -> Result<()> {
     let Some((name, value)) = fields.root().iter().find(|(name, _)| is_refused(name)) else {
         return Ok(());
     };
     let shown = &name[..name.floor_char_boundary(SHOWN_BYTES)];
     let kind = if name.starts_with('$') { "operators" } else { "paths" };
+    let how = if is_update_operator(name) { " with a lambda" } else { "" };
     let has_others = fields.root().iter().nth(1).is_some();
     Err(invalid(format!(
-        "{shown:?} would be the name of a field, because a patch has no {kind}; write lambda d: {}, \
-         or use replace to store a field with this name",
+        "{shown:?} would be the name of a field, because {what} has no {kind}; {cure} lambda d: {}, \
+         or use replace{how} to store a field with this name",
         meant_by(shown, &value.to_value(), has_others),
     )))
 }

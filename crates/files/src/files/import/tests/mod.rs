@@ -451,3 +451,24 @@ async fn a_merge_stores_any_name_as_an_insertion_does() {
         "{stored:?}"
     );
 }
+
+#[tokio::test]
+async fn a_change_by_a_row_takes_no_path_and_no_operator_for_a_name() {
+    let (_cluster, client) = cluster().await;
+    let fields = r#""home": {"city": "X"}, "tags": [1], "n": 1"#;
+    of(&format!(r#"{{"_id": "a", {fields}}}"#))
+        .run(&client, Some("d"))
+        .await
+        .expect("it is stored");
+    for (on_conflict, row) in [
+        (OnConflict::Merge, r#"{"_id": "a", "No.": 1, "home.city": "Q"}"#),
+        (OnConflict::Merge, r#"{"_id": "a", "tags.0": 2}"#),
+        (OnConflict::Merge, r#"{"_id": "a", "$set": {"n": 2}}"#),
+        (OnConflict::Replace, r#"{"_id": "a", "$set": {"n": 2}}"#),
+    ] {
+        let options = ImportOptions { on_conflict, ..ImportOptions::default() };
+        of(row).options(options).run(&client, Some("d")).await.expect_err(row);
+    }
+    let stored = client.database("d").get(&"a".into()).await.expect("a read").expect("it exists");
+    assert!(stored.to_json().contains(&format!(r#"{fields}, "_version": 1"#)), "{stored:?}");
+}
