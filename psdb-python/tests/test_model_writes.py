@@ -1319,9 +1319,16 @@ def test_a_refused_unique_index_is_not_left_in_a_database_that_exists(psdb_clien
         ("gold", {"gold": "paid", "silver": "paid", "none": "free"}.__getitem__, True),
         ("gold", {"gold": "gold", "silver": "silver"}.__getitem__, False),
         ("Ada Lovelace", lambda it: it.split(), False),
-        (2.5, lambda it: round(it * 100), False),
+        (2.5, lambda it: round(it * 100), True),
         (["a", "b"], ",".join, False),
-        ("2024-05-01", lambda it: date.fromisoformat(it).toordinal(), False),
+        ("2024-05-01", lambda it: date.fromisoformat(it).toordinal(), True),
+        ("refunded", lambda it: {"refunded": "closed", "done": "closed"}.get(it, it), True),
+        (1, {0: "new", 1: "open", 2: "done", 3: "open"}.get, True),
+        (-5, abs, True),
+        ("?", bool, True),
+        ("5", int, False),
+        (None, lambda it: it, False),
+        ({"city": "Oslo"}, lambda it: it["city"], False),
     ],
 )
 def test_replace_keeps_a_field_of_which_a_validator_takes_only_a_part(raw, old, derive, is_kept):

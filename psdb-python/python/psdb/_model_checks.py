@@ -10,9 +10,10 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import itertools
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, TypeVar
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from . import _pydantic
@@ -24,8 +25,6 @@ from ._names import check_names, unseen_values
 from ._native import stored
 from ._pydantic import is_validated
 from ._values import OWN_FIELDS, OWN_TIMES, plain
-
-T = TypeVar("T")
 
 #: What a model may need of a document that is not stored yet.
 NEW_DOCUMENT: Fields = {"_id": str(UUID(int=0)), "_version": 1} | dict.fromkeys(
@@ -196,38 +195,34 @@ def check_patch(
         _check_not_hidden(model, after, patch)
     if is_computed and _pydantic.sees_document(model):
         # The lambda has not seen what a validator takes from other fields.
+        aliases = {place[0] for it in fields(model).values() for place in it.places}
         for source, names in _sources(model, old).items():
-            if source not in _aliases(model) and (missed := names & patch.keys()):
+            if source not in aliases and (missed := names & patch.keys()):
                 raise _hidden(model, old, min(missed), source)
     check_unconverted(model, {name: it for name, it in patch.items() if name in after}, record)
 
 
 def fields_used(model: type, old: Fields) -> list[str]:
-    """The fields of a document that a model does not store, and whose whole values it reads.
+    """The fields of a document that a model does not store, and whose values it has taken over.
 
-    If two values give the same reading, the field has more than the model would store. If a
-    validator rejects all other values that are tried, only a copy shows that it has read all.
+    A validator can make one value of many. So its result needs all words and numbers of a field.
     """
     if _reading(model, old) is None:
         return []
 
     reading = _stable(model, old)
-    used, aliases = set(_sources(model, old)), _aliases(model)
+
+    def is_copied(source: str, names: set[str]) -> bool:
+        values, words = [reading.get(name) for name in names], Counter(_words(old[source]))
+        return words <= Counter(_words(values)) if words else old[source] in values
+
+    used = {source for source, names in _sources(model, old).items() if is_copied(source, names)}
     for field in fields(model).values():
         # Of several aliases the first counts, also if the next one has the same value.
         first = next((place for place in field.places if place[0] in old), ())
         used |= {str(first[0])} if len(first) == 1 else set()
         used -= {str(place[0]) for place in field.places if len(place) > 1}
-    used -= OWN_FIELDS | traits(model).names.keys()
-
-    def is_whole(name: str) -> bool:
-        trials = [_stable(model, old | {name: it}) for it in _variants(old[name])]
-        others = [it for it in trials if it]
-        if trials and not others and name not in aliases:
-            return old[name] in reading.values()
-        return all(a != b for a, b in itertools.combinations([reading, *others], 2))
-
-    return sorted(filter(is_whole, used))
+    return sorted(used - OWN_FIELDS - traits(model).names.keys())
 
 
 def check_reads_back(model: type, given: object, new: Fields, kept: Fields) -> None:
@@ -295,11 +290,6 @@ def _hidden(model: type, document: Fields, name: str, source: str) -> InvalidVal
     )
 
 
-def _aliases(model: type) -> set[object]:
-    """The top-level names that pydantic reads for the fields of a model."""
-    return {place[0] for it in fields(model).values() for place in it.places}
-
-
 def _sources(model: type, document: Fields) -> dict[str, set[str]]:
     """The other fields on which a reading depends, each with the fields that it decides."""
     others = document.keys() - OWN_FIELDS - traits(model).names.keys()
@@ -343,25 +333,13 @@ def _without(value: Fields, name: str) -> Fields:
     return {other: it for other, it in value.items() if other != name}
 
 
-def _variants(value: Any) -> Iterator[object]:
-    """Values of the same type that differ a little, at the beginning or at the end."""
-    if type(value) in (int, float):
-        yield from {value - 1, value + 1} - {value}
-    elif type(value) is str:
-        for at in _ends([at for at, it in enumerate(value) if it.isalnum()]):
-            others = "12" if value[at].isdigit() else "ab"
-            yield value[:at] + others[value[at].lower() == others[0]] + value[at + 1 :]
-    elif type(value) is list:
-        for at in _ends(range(len(value))):
-            yield from ([*value[:at], it, *value[at + 1 :]] for it in _variants(value[at]))
-    elif type(value) is dict:
-        yield from (_without(value, name) for name in value)
-        for name in _ends(list(value)):
-            yield from (value | {name: it} for it in _variants(value[name]))
-
-
-def _ends(items: Sequence[T]) -> set[T]:
-    return {*items[:1], *items[-1:]}
+def _words(value: Any) -> Iterator[str]:
+    """The words and numbers in a stored value, without the names of its fields."""
+    if isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _words(item)
+    elif value is not None:
+        yield from re.findall(r"-?\d+(?:\.\d+)?|\w+", str(value))
 
 
 def _unparametrized(record: object) -> type:
