@@ -28,6 +28,8 @@ use crate::types::{Error, FieldPath, Timestamp, Value};
 /// be long past. They include the last second of 9999, which many programs write for "never".
 const SECONDS: Range<f64> = 1e9..3e11;
 const MILLISECONDS: Range<f64> = 1e12..3e14;
+/// These whole days in milliseconds are durations, such as two weeks. As seconds they are past.
+const DAYS: Range<f64> = 12.0..21.0;
 
 /// What the numbers in the field of an expiry count, since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -69,7 +71,10 @@ impl TimeUnit {
 
     /// The unit that a number clearly has for an expiry with this one.
     fn of(self, number: f64) -> Result<TimeUnit, Unclear> {
+        let days = number / 86_400_000.0;
+        let is_duration = DAYS.contains(&days) && days.fract() == 0.0;
         let only = match number {
+            _ if is_duration && self != TimeUnit::Seconds => return Err(Unclear::NoUnit),
             _ if SECONDS.contains(&number) => TimeUnit::Seconds,
             _ if MILLISECONDS.contains(&number) => TimeUnit::Milliseconds,
             _ => return Err(Unclear::NoUnit),
@@ -206,8 +211,8 @@ impl Unclear {
                  write seconds, or set the expiry with the unit 'auto'"
             }
             Unclear::NoUnit => {
-                "a number that is too small or too large for a time; write seconds or milliseconds \
-                 since 1970 and no duration, a text for a time before 2002, or null for never"
+                "a number that is a duration, or too small or too large for a time; write seconds \
+                 or milliseconds since 1970, a text such as 2030-01-01T12:00Z, or null for never"
             }
             Unclear::Array => "an array in its path; write one time, outside of arrays",
             Unclear::NoTime => {
@@ -259,6 +264,9 @@ mod tests {
             ("1709208000000", Seconds, Err(Unclear::OtherUnit(Milliseconds))),
             ("1709208000000000", Auto, Err(Unclear::NoUnit)),
             ("3600", Auto, Err(Unclear::NoUnit)),
+            ("1209600000", Auto, Err(Unclear::NoUnit)),
+            ("1209600000", Seconds, Ok(Some(1_209_600_000_000))),
+            ("1209600001", Auto, Ok(Some(1_209_600_001_000))),
             ("315360000", Auto, Err(Unclear::NoUnit)),
             ("315360000", Seconds, Err(Unclear::NoUnit)),
             ("315360000000", Auto, Err(Unclear::NoUnit)),
