@@ -106,7 +106,13 @@ async fn a_replacement_is_no_update() -> Result<()> {
     let pages = client.create_database("pages").unique("n").await?;
     let id = pages.insert_one(&json!({"n": 1, "name": "ada", "$inc": 0})).await?.id;
     let new = DocumentId::from("new");
-    for update in [json!({"$set": {"n": 2}}), json!({"n": 2, "$set": {}}), json!({"$inc": {}})] {
+    for update in [
+        json!({"$set": {"n": 2}}),
+        json!({"n": 2, "$set": {}}),
+        json!({"$inc": 0}),
+        json!({"n": 2, "$inc": {"n": 1}}),
+        json!({"$addFields": {"n": 2}}),
+    ] {
         for refused in [
             pages.replace_one(&id, &update).await.map(drop),
             pages.replace_one(&id, &update).returning_new().await.map(drop),

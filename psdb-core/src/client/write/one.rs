@@ -20,7 +20,7 @@ use crate::client::transaction::Editing;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::format;
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
-use crate::query::{Arguments, Bindings, is_operator_or_path, is_update_operator};
+use crate::query::{Arguments, Bindings, is_operator_or_path};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
@@ -50,7 +50,7 @@ impl Change {
                 fields.root().iter().any(|(name, _)| is_operator_or_path(name))
             }
             Change::Replace(Ok(Patch::Fields(fields))) => {
-                fields.root().iter().any(|(name, _)| is_update_operator(name))
+                fields.root().iter().any(|(name, _)| name.starts_with('$'))
             }
             _ => false,
         }

@@ -82,11 +82,15 @@ pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument, is_given: bo
 
 /// Refuses fields that are given to replace those of `old`, if they are an update for MongoDB.
 ///
-/// A document that has a field `$inc` can be read and stored again, with its other fields.
+/// They are if all names begin with `$`, or if one is a known operator. But a document that has a
+/// field `$inc` beside others can be read and stored again.
 pub fn check_replacement(fields: &EncodedDocument, old: Option<&EncodedDocument>) -> Result<()> {
-    let has_data = fields.root().iter().any(|(name, _)| !is_update_operator(name));
-    let is_kept = |name: &str| has_data && old.is_some_and(|old| old.get(name).is_some());
-    let is_refused = |name: &str| is_update_operator(name) && !is_kept(name);
+    let has_data = fields.root().iter().any(|(name, _)| !name.starts_with('$'));
+    let is_kept = |name: &str| {
+        let [old, new] = [old, Some(fields)].map(|it| Some(it?.get(name)?.to_value()));
+        old.zip(new).is_some_and(|(old, new)| old.py_eq(&new))
+    };
+    let is_refused = |name: &str| !has_data || is_update_operator(name) && !is_kept(name);
     refuse_names(fields, is_refused, ("a replacement", "use update, and write"))
 }
 
@@ -100,12 +104,12 @@ fn refuse_names(
         return Ok(());
     };
     let shown = &name[..name.floor_char_boundary(SHOWN_BYTES)];
-    let kind = if name.starts_with('$') { "operators" } else { "paths" };
-    let how = if is_update_operator(name) { " with a lambda" } else { "" };
+    let (kind, how) =
+        if name.starts_with('$') { ("operators", " with a lambda") } else { ("paths", "") };
     let has_others = fields.root().iter().nth(1).is_some();
     Err(invalid(format!(
-        "{shown:?} would be the name of a field, because {what} has no {kind}; {cure} lambda d: {}, \
-         or use replace{how} to store a field with this name",
+        "{shown:?} would be the name of a field, because {what} has no {kind}; {cure} \
+         lambda d: {}, or use replace{how} to store a field with this name",
         meant_by(shown, &value.to_value(), has_others),
     )))
 }
