@@ -1324,6 +1324,8 @@ def test_a_refused_unique_index_is_not_left_in_a_database_that_exists(psdb_clien
         ("2024-05-01", lambda it: date.fromisoformat(it).toordinal(), True),
         ("refunded", lambda it: {"refunded": "closed", "done": "closed"}.get(it, it), True),
         (1, {0: "new", 1: "open", 2: "done", 3: "open"}.get, True),
+        ("A+", {"A+": "A", "A-": "A"}.get, True),
+        ("a, b", lambda it: it.split(", "), False),
         (-5, abs, True),
         ("?", bool, True),
         ("5", int, False),

@@ -263,7 +263,7 @@ def check_reads_back(model: type, given: object, new: Fields, kept: Fields) -> N
         raise refusal(
             f"the document {kept.get('_id')!r} has the fields {names!r:.200}, with which "
             f"{model.__name__} would not read the replacement again; add them to the model, or "
-            "remove them with update(id, unset=[...])"
+            "set the fields and remove these with update(id, fields, unset=[...])"
         )
 
 
@@ -286,7 +286,7 @@ def _hidden(model: type, document: Fields, name: str, source: str) -> InvalidVal
     return refusal(
         f"{model.__name__} reads {name!r} of the document {document.get('_id')!r} from its field "
         f"{source!r}; first store it in the present form with replace(id, get(id)), and if that "
-        "keeps this field, change it or remove it with update(id, unset=[...])"
+        "keeps this field, change it or remove it with update(id, fields, unset=[...])"
     )
 
 
@@ -334,12 +334,12 @@ def _without(value: Fields, name: str) -> Fields:
 
 
 def _words(value: Any) -> Iterator[str]:
-    """The words and numbers in a stored value, without the names of its fields."""
+    """The words and numbers in a stored value, with their signs, and without names of fields."""
     if isinstance(value, dict | list):
         for item in value.values() if isinstance(value, dict) else value:
             yield from _words(item)
     elif value is not None:
-        yield from re.findall(r"-?\d+(?:\.\d+)?|\w+", str(value))
+        yield from re.findall(r"[^\s,;]+", str(value))
 
 
 def _unparametrized(record: object) -> type:
