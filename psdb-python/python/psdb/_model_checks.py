@@ -263,7 +263,7 @@ def check_reads_back(model: type, given: object, new: Fields, kept: Fields) -> N
         raise refusal(
             f"the document {kept.get('_id')!r} has the fields {names!r:.200}, with which "
             f"{model.__name__} would not read the replacement again; add them to the model, or "
-            "set the fields and remove these with update(id, fields, unset=[...])"
+            "remove them while you set the new values: update(id, values, unset=[...])"
         )
 
 
@@ -286,7 +286,7 @@ def _hidden(model: type, document: Fields, name: str, source: str) -> InvalidVal
     return refusal(
         f"{model.__name__} reads {name!r} of the document {document.get('_id')!r} from its field "
         f"{source!r}; first store it in the present form with replace(id, get(id)), and if that "
-        "keeps this field, change it or remove it with update(id, fields, unset=[...])"
+        "keeps this field, change it or remove it with update(id, values, unset=[...])"
     )
 
 
