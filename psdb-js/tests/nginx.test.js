@@ -162,10 +162,12 @@ async function startCluster() {
   };
   for (const [name, node] of Object.entries(nodes)) {
     const own = ["--node-id", name, "--data-dir", name, "--listen", node.address];
-    node.start = () =>
-      (node.process = start("psdb-server", ...roles[name[0]], ...own, "--peer-listen", node.peers));
-    node.start();
+    node.start = () => {
+      node.process = start("psdb-server", ...roles[name[0]], ...own, "--peer-listen", node.peers);
+      return node.process.printed(/clients /);
+    };
   }
+  await Promise.all(Object.values(nodes).map((node) => node.start()));
   const all = masters.map((it) => nodes[it].address).join();
   return { nodes, healthy: () => run("psdb", "--masters", all, "status", "--wait", "1m") };
 }
@@ -186,7 +188,7 @@ test("each count is stored once and seen live while three nodes are killed", asy
     await progress();
     node.process.child.kill("SIGKILL");
     await progress();
-    node.start();
+    await node.start();
     await healthy();
   }
   stop.abort();

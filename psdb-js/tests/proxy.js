@@ -9,10 +9,22 @@ import { ROOT, scratch } from "../../psdb-server/tests/console/programs.js";
 
 const children = [];
 
+/** Test programs that run at the same time begin with different ports. */
+let nextPort = 10_000 + (process.pid % 200) * 100;
+
+/**
+ * An address at which nothing listens, and that was not returned before. Its port is below those
+ * that systems choose, so no connection and no other server takes it while its node is down.
+ */
 export async function freeAddress() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
+  const port = nextPort++;
+  const server = createServer().listen(port, "127.0.0.1");
+  try {
+    await once(server, "listening");
+  } catch (error) {
+    if (error.code !== "EADDRINUSE") throw error;
+    return freeAddress();
+  }
   await once(server.close(), "close");
   return `127.0.0.1:${port}`;
 }
