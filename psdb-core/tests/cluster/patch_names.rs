@@ -112,6 +112,9 @@ async fn a_replacement_is_no_update() -> Result<()> {
         json!({"$inc": 0}),
         json!({"n": 2, "$inc": {"n": 1}}),
         json!({"$addFields": {"n": 2}}),
+        json!({"$sett": {"n": 2}, "at": 1}),
+        json!({"$SET": {"n": 2}, "n": 1, "name": "ada", "$inc": 0}),
+        json!({"$inc": 0, "at": 1}),
     ] {
         for refused in [
             pages.replace_one(&id, &update).await.map(drop),
@@ -128,7 +131,24 @@ async fn a_replacement_is_no_update() -> Result<()> {
 
     let read = pages.get(&id).await?.expect("it exists");
     assert_eq!(pages.replace_one_json(&id, &read.to_json()).await?.version, 2);
+    let refused = pages.replace_one(&id, &json!({"$replaceWith": "$name"})).await;
+    assert!(matches!(refused, Err(Error::InvalidDocument { .. })), "{refused:?}");
     pages.replace_one(&id, &json!({"$schema": "x", "a.b": {"$set": 1}})).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_json_schema_is_replaced_like_other_documents() -> Result<()> {
+    let cluster = Cluster::memory().await?;
+    let schemas = cluster.client().create_database("schemas").await?;
+    let id = DocumentId::from("a");
+    for (version, schema) in (1..).zip([
+        json!({"$ref": "#/$defs/a", "$defs": {"a": {}}}),
+        json!({"$ref": "#/$defs/b", "$defs": {"b": {}}, "$comment": "renamed"}),
+        json!({"type": "object", "$defs": {"c": {}}}),
+    ]) {
+        assert_eq!(schemas.replace_one(&id, &schema).upsert().await?.version, version);
+    }
+    Ok(())
 }
 
 /// As a value of Python it would be true of every document.

@@ -1,13 +1,18 @@
 //! Lambdas as patches: what they return for a document, and which names a patch may add.
 
+use std::cell::LazyCell;
+
 use super::syntax::ast::Node;
 use super::syntax::printer::print_expression;
 use super::{EvalError, Meter, Program, id_of};
+use crate::codec::document::ValueRef;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS};
 use crate::types::{DocumentId, Error, Result, Value};
 
 /// How much of a name or a value an error repeats.
 const SHOWN_BYTES: usize = 60;
+/// Names that hold objects and are no operators: attributes of XML, and keywords of JSON Schema.
+const NAMES_OF_DATA: [&str; 3] = ["$", "$defs", "$vocabulary"];
 
 /// The fields that a lambda has returned for `document`.
 ///
@@ -82,15 +87,30 @@ pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument, is_given: bo
 
 /// Refuses fields that are given to replace those of `old`, if they are an update for MongoDB.
 ///
-/// They are if all names begin with `$`, or if one is a known operator. But a document that has a
-/// field `$inc` beside others can be read and stored again.
+/// They are if all names begin with `$`, or if one is an operator: a known one, or any such name
+/// that holds an object. But a document that has such fields can be read and stored again, which
+/// leaves its operators unchanged and drops no field.
 pub fn check_replacement(fields: &EncodedDocument, old: Option<&EncodedDocument>) -> Result<()> {
-    let has_data = fields.root().iter().any(|(name, _)| !name.starts_with('$'));
+    let is_given = |name: &str| name != "_id" && !RESERVED_FIELDS.contains(&name);
+    let has_data = fields.root().iter().any(|(name, _)| is_given(name) && !name.starts_with('$'));
+    let drops_field = LazyCell::new(|| {
+        let mut names = old.into_iter().flat_map(|old| old.root().iter());
+        names.any(|(name, _)| is_given(name) && fields.get(name).is_none())
+    });
     let is_kept = |name: &str| {
         let [old, new] = [old, Some(fields)].map(|it| Some(it?.get(name)?.to_value()));
         old.zip(new).is_some_and(|(old, new)| old.py_eq(&new))
     };
-    let is_refused = |name: &str| !has_data || is_update_operator(name) && !is_kept(name);
+    let is_operator = |name: &str| {
+        let has_object = matches!(fields.get(name), Some(ValueRef::Object(_)));
+        is_update_operator(name) || has_object && !NAMES_OF_DATA.contains(&name)
+    };
+
+    let is_refused = |name: &str| match name.starts_with('$') {
+        true if is_operator(name) => !is_kept(name) || *drops_field,
+        true => !has_data && *drops_field,
+        false => false,
+    };
     refuse_names(fields, is_refused, ("a replacement", "use update, and write"))
 }
 
