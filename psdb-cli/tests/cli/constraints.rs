@@ -100,7 +100,7 @@ fn an_expiry_and_a_time_without_a_zone_exclude_each_other() {
     assert_eq!(refused(&mut shell, "expiry set until", &["reason"]), json!(["VIOLATORS"]));
     assert_eq!(shell.done("constraints")["expiry"], json!(null));
 
-    shell.done(r#"update b {"until": 1000000000}"#);
+    shell.done(r#"update b {"until": "2001-01-01T12:00Z"}"#);
     shell.done(r#"update a {"until": null}"#);
     shell.done("expiry set until");
     assert_eq!(shell.done("count")["count"], 1);

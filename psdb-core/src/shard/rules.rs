@@ -24,7 +24,7 @@ pub(crate) struct Rule {
 
 enum Test {
     Lambda(Predicate),
-    Time(FieldPath, TimeUnit),
+    Time { path: FieldPath, unit: TimeUnit, is_end: bool },
 }
 
 impl Rule {
@@ -38,7 +38,10 @@ impl Rule {
             {
                 return None;
             }
-            Definition::Expiry { path, unit, .. } => Test::Time(FieldPath::new(path), *unit),
+            Definition::Expiry { path, unit, age_millis, .. } => {
+                let is_end = matches!(age_millis, None | Some(0));
+                Test::Time { path: FieldPath::new(path), unit: *unit, is_end }
+            }
             _ => return None,
         };
         Some(Rule { definition: definition.clone(), test })
@@ -73,9 +76,9 @@ impl Rule {
                 let verdict = predicate.judge(document);
                 (verdict != Verdict::True).then(|| verdict.to_string())
             }
-            Test::Time(path, unit) => {
+            Test::Time { path, unit, is_end } => {
                 let before = before.map(EncodedDocument::root);
-                Some(unclear_at(path, *unit, document.root(), before)?.describe(path))
+                Some(unclear_at(path, (*unit, *is_end), document.root(), before)?.describe(path))
             }
         }
     }

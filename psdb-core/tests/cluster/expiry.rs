@@ -323,6 +323,48 @@ async fn a_new_expiry_over_unclear_times_changes_nothing() -> psdb_core::Result<
     Ok(())
 }
 
+/// As times, these durations in milliseconds and in seconds would end a document at once.
+#[tokio::test(start_paused = true)]
+async fn a_number_long_before_its_write_is_no_end() -> psdb_core::Result<()> {
+    let cluster = three_and_three(3_224).start().await?;
+    let client = cluster.client();
+    let (day, year) = (86_400_u64, 365 * 86_400);
+    let durations = [14_000 * day, 14_000 * day - 1, 12_500 * day, 50 * year, 50_000 * year];
+    for is_unique in [false, true] {
+        let offers = client.create_database(&format!("offers-{is_unique}")).await?;
+        if is_unique {
+            offers.create_index("u").unique().await?;
+        }
+        let id = offers.insert_one(&json!({"u": 0, "ends": durations[0]})).await?.id;
+        let refused = offers.set_expiry(Expiry::at("ends")).await;
+        assert!(matches!(refused, Err(Error::Violators { count: 1, .. })), "{refused:?}");
+        offers.update_one(&id, &json!({"ends": null})).await?;
+        offers.set_expiry(Expiry::at("ends")).await?;
+
+        for ends in durations {
+            let fields = json!({"u": 1, "ends": ends});
+            for refused in [
+                offers.insert_one(&fields).await.map(drop),
+                offers.update_one(&id, &fields).await.map(drop),
+            ] {
+                assert!(matches!(refused, Err(Error::RuleViolated { .. })), "{ends}: {refused:?}");
+            }
+        }
+        let now = offers.get(&id).await?.expect("it is kept").updated_at().as_millis() / 1_000;
+        offers.insert_one(&json!({"u": 2, "ends": now - 364 * day})).await?;
+        offers.insert_one(&json!({"u": 3, "ends": "2008-05-01T00:00Z"})).await?;
+
+        // With a unit, or as the beginning of an age, an old number is a time.
+        offers.set_expiry_in(Expiry::at("ends"), TimeUnit::Seconds).await?;
+        offers.insert_one(&json!({"u": 4, "ends": durations[0]})).await?;
+        assert_eq!(offers.count_all().await?.count, 1);
+        offers.set_expiry(Expiry::after("began", Duration::from_hours(1))).await?;
+        offers.insert_one(&json!({"u": 5, "began": durations[0]})).await?;
+        assert_eq!(offers.count_all().await?.count, 1);
+    }
+    Ok(())
+}
+
 /// The write begins a little later in each round, so it meets every step of the call.
 #[tokio::test(start_paused = true)]
 async fn either_the_expiry_or_a_concurrent_unclear_write_is_refused() -> psdb_core::Result<()> {
@@ -354,7 +396,7 @@ async fn an_expiry_that_is_there_keeps_its_meaning_and_its_documents() -> psdb_c
     let old = client.create_database("old").unique("u").shards(1).await?;
     old.enable_feed(psdb_core::client::Retention::default()).await?;
     let local = json!({"_id": "local", "u": 1, "ends": "2999-01-01T12:00"});
-    old.insert_all([local, json!({"_id": "seconds", "u": 2, "ends": 1_000_000_000})]).await?;
+    old.insert_all([local, json!({"_id": "seconds", "u": 2, "ends": 1_760_000_000})]).await?;
     let before = psdb_core::client::FeedPlace::token(old.feed_token().await?);
     old.delete_one(&"local".into()).await?;
     old.update_one(&"seconds".into(), &json!({"ends": 0})).await?;
@@ -373,9 +415,9 @@ async fn an_expiry_that_is_there_keeps_its_meaning_and_its_documents() -> psdb_c
         let unit = old.constraints().await?.expiry.map(|it| it.unit);
         assert_eq!(unit, Some(TimeUnit::Milliseconds));
         assert_eq!(old.update_many("lambda d: True", &json!({"n": 1})).await?.matched, 2);
-        old.replace_one(&"seconds".into(), &json!({"ends": 1_000_000_000})).await?;
+        old.replace_one(&"seconds".into(), &json!({"ends": 1_760_000_000})).await?;
 
-        let refused = old.update_one(&"seconds".into(), &json!({"ends": 1_000_000_001})).await;
+        let refused = old.update_one(&"seconds".into(), &json!({"ends": 1_760_000_001})).await;
         assert!(matches!(refused, Err(Error::RuleViolated { .. })), "{refused:?}");
         let refused = old.set_expiry_in(Expiry::at("ends"), TimeUnit::Auto).await;
         assert!(matches!(refused, Err(Error::Violators { count: 1, .. })), "{refused:?}");

@@ -568,7 +568,7 @@ async fn an_expiry_of_level_6_keeps_both_units() -> Result<(), Error> {
         assert_eq!(offers.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Auto));
         assert_eq!(offers.count("lambda d: d['ends'] == 'soon'").await?.count, unclear);
         offers.insert_one(&json!({"ends": "2999-01-01"})).await.expect_err("it has no zone");
-        offers.insert_one(&json!({"ends": 1_500_000_000})).await?;
+        offers.insert_one(&json!({"ends": cluster.env().now().as_millis() / 1_000 - 60})).await?;
         assert_eq!(offers.count_all().await?.count, 3);
     }
     stored.close().await?;

@@ -11,6 +11,8 @@
 //! expire. The other units read a text without an offset as UTC, and have no last year. Parts of a
 //! millisecond are rounded up.
 //!
+//! If the field has the end of the document, `auto` also refuses a number that is long past.
+//!
 //! Every replica computes these times for its index, so they are a part of the on-disk format.
 
 use std::ops::Range;
@@ -28,8 +30,9 @@ use crate::types::{Error, FieldPath, Timestamp, Value};
 /// be long past. They include the last second of 9999, which many programs write for "never".
 const SECONDS: Range<f64> = 1e9..3e11;
 const MILLISECONDS: Range<f64> = 1e12..3e14;
-/// These whole days in milliseconds are durations, such as two weeks. As seconds they are past.
-const DAYS: Range<f64> = 12.0..21.0;
+/// A number that would end a document for longer than this before its write may be a duration: two
+/// weeks in milliseconds are a time of 2008 in seconds.
+const YEAR_MILLIS: u64 = 365 * 86_400_000;
 
 /// What the numbers in the field of an expiry count, since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -53,6 +56,8 @@ pub enum Unclear {
     OtherUnit(TimeUnit),
     /// A number that is a time in neither unit.
     NoUnit,
+    /// A number that is a duration, or an end long before the write.
+    LongPast,
     /// An array, at the end of the path or on its way.
     Array,
     /// Anything else.
@@ -71,10 +76,7 @@ impl TimeUnit {
 
     /// The unit that a number clearly has for an expiry with this one.
     fn of(self, number: f64) -> Result<TimeUnit, Unclear> {
-        let days = number / 86_400_000.0;
-        let is_duration = DAYS.contains(&days) && days.fract() == 0.0;
         let only = match number {
-            _ if is_duration && self != TimeUnit::Seconds => return Err(Unclear::NoUnit),
             _ if SECONDS.contains(&number) => TimeUnit::Seconds,
             _ if MILLISECONDS.contains(&number) => TimeUnit::Milliseconds,
             _ => return Err(Unclear::NoUnit),
@@ -144,14 +146,18 @@ fn has_zone(time: &str) -> bool {
 }
 
 /// Why the value at `path` is unclear, unless it is clear or the document had it `before`.
+///
+/// The value `is_end` if the expiry adds no age to it.
 pub fn unclear_at(
     path: &FieldPath,
-    unit: TimeUnit,
+    (unit, is_end): (TimeUnit, bool),
     document: ObjectRef<'_>,
     before: Option<ObjectRef<'_>>,
 ) -> Option<Unclear> {
     let value = value_or_array_at(path, document)?;
-    let unclear = unclear(value, unit)?;
+    let may_be_duration = || is_end && unit == TimeUnit::Auto && is_long_past(value, document);
+    let unclear =
+        unclear(value, unit).or_else(|| may_be_duration().then_some(Unclear::LongPast))?;
 
     // A program that reads a document and stores it again may write the same value in another form.
     let is_same = |old: ValueRef<'_>| match (old, value) {
@@ -167,6 +173,13 @@ pub fn unclear_at(
     };
     let old = before.and_then(|before| value_or_array_at(path, before));
     (!old.is_some_and(is_same)).then_some(unclear)
+}
+
+/// Whether a value is a number whose time was more than a year ago when `document` was written.
+fn is_long_past(value: ValueRef<'_>, document: ObjectRef<'_>) -> bool {
+    let millis = |value| Some(time_in(value, TimeUnit::Auto)?.as_millis());
+    let past = || millis(document.get("_updated_at")?)?.checked_sub(millis(value)?);
+    matches!(value, ValueRef::Int(_) | ValueRef::Float(_)) && past() > Some(YEAR_MILLIS)
 }
 
 /// The value at `path`, or the array with elements that the path leads into.
@@ -213,6 +226,11 @@ impl Unclear {
             Unclear::NoUnit => {
                 "a number that is a duration, or too small or too large for a time; write seconds \
                  or milliseconds since 1970, a text such as 2030-01-01T12:00Z, or null for never"
+            }
+            Unclear::LongPast => {
+                "a number that is a duration, or a time more than a year before the write; add the \
+                 present time to a duration; for such old times, write a text such as \
+                 2020-01-01T12:00Z, or set the expiry with the unit 'seconds' or 'milliseconds'"
             }
             Unclear::Array => "an array in its path; write one time, outside of arrays",
             Unclear::NoTime => {
@@ -264,9 +282,7 @@ mod tests {
             ("1709208000000", Seconds, Err(Unclear::OtherUnit(Milliseconds))),
             ("1709208000000000", Auto, Err(Unclear::NoUnit)),
             ("3600", Auto, Err(Unclear::NoUnit)),
-            ("1209600000", Auto, Err(Unclear::NoUnit)),
-            ("1209600000", Seconds, Ok(Some(1_209_600_000_000))),
-            ("1209600001", Auto, Ok(Some(1_209_600_001_000))),
+            ("1209600000", Auto, Ok(Some(1_209_600_000_000))),
             ("315360000", Auto, Err(Unclear::NoUnit)),
             ("315360000", Seconds, Err(Unclear::NoUnit)),
             ("315360000000", Auto, Err(Unclear::NoUnit)),
@@ -282,7 +298,8 @@ mod tests {
         ] {
             let document = document(json);
             let time = time_at(&path, unit, document.root()).map(|time| time.0);
-            let found = unclear_at(&path, unit, document.root(), None).map_or(Ok(time), Err);
+            let found =
+                unclear_at(&path, (unit, false), document.root(), None).map_or(Ok(time), Err);
             assert_eq!(found, expected, "{json} in {unit:?}");
             assert!(found.is_ok() || unit != Auto || time.is_none(), "{json} would expire");
         }
@@ -302,7 +319,7 @@ mod tests {
             ("a.b", "null", "[]", None),
         ] {
             let (path, old, new) = (FieldPath::new(path), document(before), document(after));
-            let found = unclear_at(&path, TimeUnit::Auto, new.root(), Some(old.root()));
+            let found = unclear_at(&path, (TimeUnit::Auto, true), new.root(), Some(old.root()));
             assert_eq!(found, expected, "{before} to {after}");
         }
     }
