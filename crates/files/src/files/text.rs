@@ -30,6 +30,9 @@ const CP852: &str = "\
 /// How many bytes are decoded at once.
 const CHUNK_BYTES: usize = 64 << 10;
 const UTF16_ADVICE: &str = "if it is UTF-16, add --encoding utf-16le or utf-16be";
+const NAME_ADVICE: &str = "name the encoding of the file with --encoding, such as windows-1252, \
+                           windows-1251 or shift_jis";
+const MARK_ADVICE: &str = "the byte order mark says that it is, so the file is damaged there";
 
 /// An encoding that the user names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +106,7 @@ pub(super) fn as_utf8(
     named: Option<TextEncoding>,
     remarks: &Remarks,
 ) -> io::Result<Box<dyn Read + Send>> {
-    let mut stated = named;
+    let (mut stated, mut advice) = (named, NAME_ADVICE);
     if let Some((encoding, mark_bytes)) = Encoding::for_bom(start) {
         let marked = TextEncoding::Standard(encoding);
         if named.is_some_and(|named| named != marked && !(named.is_utf16() && marked.is_utf16())) {
@@ -111,7 +114,7 @@ pub(super) fn as_utf8(
             remarks.add(format!("its byte order mark says {name}, so --encoding is not used"));
         }
         source.read_exact(&mut [0; 3][..mark_bytes])?;
-        stated = Some(marked);
+        (stated, advice) = (Some(marked), MARK_ADVICE);
     }
 
     // UTF-16 can be valid UTF-8, but then it has a zero before or beside its first line end.
@@ -136,13 +139,21 @@ pub(super) fn as_utf8(
         }
     };
     let source = BufReader::with_capacity(CHUNK_BYTES, source);
-    Ok(Box::new(DecodedText { source, decoding, text: Cursor::default(), line_ends: [0; 2] }))
+    Ok(Box::new(DecodedText {
+        source,
+        decoding,
+        advice,
+        text: Cursor::default(),
+        line_ends: [0; 2],
+    }))
 }
 
 /// The text of a source, as UTF-8.
 struct DecodedText {
     source: BufReader<Box<dyn Read + Send>>,
     decoding: Decoding,
+    /// What the error says about malformed text.
+    advice: &'static str,
     /// Decoded text that is not returned yet.
     text: Cursor<Vec<u8>>,
     /// How many line feeds and carriage returns there were. A file can have either, or both.
@@ -195,10 +206,7 @@ impl DecodedText {
             }
             Decoding::Malformed(encoding) => {
                 let line = 1 + self.line_ends[0].max(self.line_ends[1]);
-                let reason = format!(
-                    "line {line} is not valid {encoding}; name the encoding of the file with \
-                     --encoding, such as windows-1252, windows-1251 or shift_jis"
-                );
+                let reason = format!("line {line} is not valid {encoding}; {}", self.advice);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
             Decoding::End => (0, String::new()),
@@ -325,7 +333,7 @@ mod tests {
             (b"\xc3\xab", Some("US-ASCII"), "", "line 1 is not valid ASCII"),
             (b"\x80", Some("ANSI_X3.4-1968"), "", "line 1 is not valid ASCII"),
             (b"\0a\0\n", Some("UTF-16"), "", "line 1 has no byte order mark"),
-            (b"\xff\xfea\0\0\xd8a\0", None, "a", "line 1 is not valid UTF-16LE"),
+            (b"\xff\xfea\0\0\xd8a\0", None, "a", "line 1 is not valid UTF-16LE; the byte"),
         ] {
             for cut in 0..bytes.len() {
                 let (text, said) = read_cut(bytes, name, cut);
