@@ -384,6 +384,20 @@ async fn documents_that_would_expire_again_stay_in_the_feed() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_live_document_does_not_get_a_time_back_that_would_end_it() -> Result<()> {
+    let (_cluster, notes) = embedded().await?;
+    let times = [("a", json!("2020-01-01T00:00Z")), ("b", json!(1_209_600_000)), ("c", json!(0))];
+    notes.insert_all(times.map(|(id, at)| json!({"_id": id, "n": 1, "at": at}))).await?;
+    let before = FeedPlace::token(notes.feed_token().await?);
+    notes.update_many("lambda d: True", &json!({"n": 2, "at": "2999-01-01T00:00Z"})).await?;
+    notes.set_expiry(Expiry::at("at")).await?;
+
+    assert_eq!(apply(&notes, notes.undo_from(before)).await?, [0, 1, 0, 0, 2]);
+    assert_eq!(content(&notes).await?, "a2 b2 c1");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_undo_of_a_part_of_a_transaction_says_so() -> Result<()> {
     for shards in [1, 4] {
         let cluster = crate::three_and_three(1).start().await?;

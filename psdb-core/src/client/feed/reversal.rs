@@ -27,7 +27,7 @@ const CONFLICT_EXAMPLES: usize = 1_000;
 const IN_DOUBT: &str = "it has changed in the millisecond of the given time, and the order is not \
                         known; give a token of the feed, or undo single changes of its history";
 /// The reason of a conflict with the expiry.
-const EXPIRED: &str = "its time has passed, so it would expire again at once; first drop or change \
+const EXPIRED: &str = "its old time has passed, so it would expire at once; first drop or change \
                        the expiry";
 /// The note about a transaction over several databases.
 const ONLY_A_PART: &str = "it reverses only this database's part of a transaction that has also \
@@ -221,7 +221,7 @@ impl Reversal<'_> {
                 Verdict::Conflict(refusal.to_string())
             }
             (None, _) => Verdict::Write(UndoAction::Delete),
-            (Some(before), false) if self.would_expire(before) => Verdict::Expired,
+            (Some(before), _) if self.would_expire(before) => Verdict::Expired,
             (Some(_), false) => Verdict::Write(UndoAction::Insert),
             (Some(_), true) => Verdict::Write(UndoAction::Replace),
         };
@@ -239,7 +239,7 @@ impl Reversal<'_> {
         all
     }
 
-    /// Whether a document would expire as soon as it is inserted. It gets new times of its own.
+    /// Whether a document would expire as soon as it is written. It gets new times of its own.
     fn would_expire(&self, document: &Document) -> bool {
         let now = self.source.database.router().env().now();
         let is_over = |it: &Lifetime| it.is_over(&document.encoded().without_metadata(), now);
@@ -247,14 +247,14 @@ impl Reversal<'_> {
     }
 }
 
-/// Refuses an undo that has only documents which would expire again.
+/// Refuses an undo that has only documents which would expire at once.
 fn check_expiry(report: &UndoReport) -> Result<()> {
     if report.expired == 0
         || report.expired < report.conflicts + report.written() + report.unchanged
     {
         return Ok(());
     }
-    let reason = "its documents would expire again at once; first drop or change the expiry".into();
+    let reason = "its documents would expire at once; first drop or change the expiry".into();
     Err(Error::NotReady { what: "this undo".into(), reason })
 }
 
