@@ -267,6 +267,21 @@ def test_extra_fields_are_replaced_or_forbidden_as_the_model_says(raw):
     assert body(raw) == {"text": "new", "$schema": ""}
 
 
+@pytest.mark.parametrize("extra", ["ignore", "allow", "forbid"])
+@pytest.mark.parametrize(
+    "update", [{"$set": {"n": 2}}, {"$sett": {"n": 2}}, {"name": "Ada", "$inc": {"n": 1}}]
+)
+def test_a_replacement_through_a_model_has_no_operators(raw, extra, update):
+    class User(BaseModel, extra=extra):
+        name: str = "anon"
+        n: int = 0
+
+    raw.insert({"_id": "a", "name": "Ada", "n": 41})
+    with pytest.raises(psdb.InvalidValue, match="a replacement has no operators; use update"):
+        raw.with_model(User).replace("a", update)
+    assert body(raw) == {"name": "Ada", "n": 41}
+
+
 def test_a_replacement_that_would_be_read_as_another_object_is_refused(raw):
     class Doubled(BaseModel):
         n: Annotated[int, pydantic.AfterValidator(lambda n: n * 2)]

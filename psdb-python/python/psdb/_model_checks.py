@@ -174,6 +174,18 @@ def check_patch_names(model: type, patch: object, old: Fields | None = None) -> 
         raise refusal(error) from None
 
 
+def check_no_operators(model: type, replacement: Fields) -> None:
+    """Refuses a name such as `$set`, unless the database sees the replacement as it is given."""
+    known = traits(model)
+    names = [name for name in replacement if name.startswith("$") and name not in known.names]
+    if names and (known.sees_others or not known.keeps_others):
+        raise refusal(
+            f"{model.__name__} has no field {names[0]!r:.60}, and a replacement has no operators; "
+            "use update with the new values or a lambda. A stored field of this name stays if you "
+            "leave it out"
+        )
+
+
 def check_patch(
     model: type, old: Fields, patch: Fields, unset: Collection[str], is_computed: bool
 ) -> None:

@@ -113,6 +113,8 @@ class ModelWrites:
         """Replaces the fields of one document that the model reads."""
         model, known = self._model, traits(self._model)
         change = _with_own_conditions(change)
+        if isinstance(given, Mapping):
+            checks.check_no_operators(model, change.fields)
         if isinstance(given, Mapping) and checks.is_readable(model, change.fields):
             fields = checks.converted_document(model, given, change.fields, self._client.has_key())
             change = change._replace(fields=fields)
