@@ -131,20 +131,25 @@ async fn a_replacement_is_no_update() -> Result<()> {
 
     let read = pages.get(&id).await?.expect("it exists");
     assert_eq!(pages.replace_one_json(&id, &read.to_json()).await?.version, 2);
-    let refused = pages.replace_one(&id, &json!({"$replaceWith": "$name"})).await;
-    assert!(matches!(refused, Err(Error::InvalidDocument { .. })), "{refused:?}");
+    for update in [json!({"$replaceWith": "$name"}), json!({"n": 2, "$remove": ["name"]})] {
+        let refused = pages.replace_one(&id, &update).await;
+        assert!(matches!(refused, Err(Error::InvalidDocument { .. })), "{update}: {refused:?}");
+    }
     pages.replace_one(&id, &json!({"$schema": "x", "a.b": {"$set": 1}})).await.map(drop)
 }
 
 #[tokio::test]
-async fn a_json_schema_is_replaced_like_other_documents() -> Result<()> {
+async fn data_with_such_names_is_replaced_like_other_documents() -> Result<()> {
     let cluster = Cluster::memory().await?;
     let schemas = cluster.client().create_database("schemas").await?;
     let id = DocumentId::from("a");
     for (version, schema) in (1..).zip([
         json!({"$ref": "#/$defs/a", "$defs": {"a": {}}}),
         json!({"$ref": "#/$defs/b", "$defs": {"b": {}}, "$comment": "renamed"}),
-        json!({"type": "object", "$defs": {"c": {}}}),
+        json!({"$defs": {"c": {}}}),
+        json!({"$defs": {}, "$type": "A", "$meta": null}),
+        json!({"$type": "B", "$meta": null}),
+        json!({"$type": "B", "$meta": {"a": 1}}),
     ]) {
         assert_eq!(schemas.replace_one(&id, &schema).upsert().await?.version, version);
     }

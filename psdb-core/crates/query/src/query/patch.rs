@@ -11,8 +11,9 @@ use crate::types::{DocumentId, Error, Result, Value};
 
 /// How much of a name or a value an error repeats.
 const SHOWN_BYTES: usize = 60;
-/// Names that hold objects and are no operators: attributes of XML, and keywords of JSON Schema.
-const NAMES_OF_DATA: [&str; 3] = ["$", "$defs", "$vocabulary"];
+/// Names that are no operators: attributes of XML, references, and keywords of JSON Schema.
+const NAMES_OF_DATA: &str =
+    "$ $db $id $ref $schema $defs $comment $anchor $vocabulary $dynamicRef $dynamicAnchor";
 
 /// The fields that a lambda has returned for `document`.
 ///
@@ -87,29 +88,26 @@ pub fn check_names(fields: &EncodedDocument, old: &EncodedDocument, is_given: bo
 
 /// Refuses fields that are given to replace those of `old`, if they are an update for MongoDB.
 ///
-/// They are if all names begin with `$`, or if one is an operator: a known one, or any such name
-/// that holds an object. But a document that has such fields can be read and stored again, which
-/// leaves its operators unchanged and drops no field.
+/// A known operator is refused unless `old` has it unchanged and loses no field. Another name with
+/// `$` may be a misspelt operator or data. It is refused for two of these signs: it is new, it
+/// holds an object, and `old` loses a field.
 pub fn check_replacement(fields: &EncodedDocument, old: Option<&EncodedDocument>) -> Result<()> {
-    let is_given = |name: &str| name != "_id" && !RESERVED_FIELDS.contains(&name);
-    let has_data = fields.root().iter().any(|(name, _)| is_given(name) && !name.starts_with('$'));
-    let drops_field = LazyCell::new(|| {
+    let loses_field = LazyCell::new(|| {
+        let is_own = |name: &str| name == "_id" || RESERVED_FIELDS.contains(&name);
         let mut names = old.into_iter().flat_map(|old| old.root().iter());
-        names.any(|(name, _)| is_given(name) && fields.get(name).is_none())
+        names.any(|(name, _)| !is_own(name) && fields.get(name).is_none())
     });
-    let is_kept = |name: &str| {
-        let [old, new] = [old, Some(fields)].map(|it| Some(it?.get(name)?.to_value()));
-        old.zip(new).is_some_and(|(old, new)| old.py_eq(&new))
-    };
-    let is_operator = |name: &str| {
-        let has_object = matches!(fields.get(name), Some(ValueRef::Object(_)));
-        is_update_operator(name) || has_object && !NAMES_OF_DATA.contains(&name)
-    };
-
-    let is_refused = |name: &str| match name.starts_with('$') {
-        true if is_operator(name) => !is_kept(name) || *drops_field,
-        true => !has_data && *drops_field,
-        false => false,
+    let is_refused = |name: &str| {
+        if !name.starts_with('$') || NAMES_OF_DATA.split(' ').any(|it| it == name) {
+            return false;
+        }
+        let (before, value) = (old.and_then(|old| old.get(name)), fields.get(name));
+        if is_update_operator(name) {
+            let both = before.zip(value).map(|(old, new)| (old.to_value(), new.to_value()));
+            return *loses_field || both.is_none_or(|(old, new)| !old.py_eq(&new));
+        }
+        let signs = [before.is_none(), matches!(value, Some(ValueRef::Object(_))), *loses_field];
+        signs.into_iter().filter(|it| *it).count() >= 2
     };
     refuse_names(fields, is_refused, ("a replacement", "use update, and write"))
 }
