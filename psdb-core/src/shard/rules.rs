@@ -24,7 +24,7 @@ pub(crate) struct Rule {
 
 enum Test {
     Lambda(Predicate),
-    Time { path: FieldPath, unit: TimeUnit, is_end: bool },
+    Time { path: FieldPath, unit: TimeUnit, age_millis: u64 },
 }
 
 impl Rule {
@@ -39,8 +39,8 @@ impl Rule {
                 return None;
             }
             Definition::Expiry { path, unit, age_millis, .. } => {
-                let is_end = matches!(age_millis, None | Some(0));
-                Test::Time { path: FieldPath::new(path), unit: *unit, is_end }
+                let age_millis = age_millis.unwrap_or(0);
+                Test::Time { path: FieldPath::new(path), unit: *unit, age_millis }
             }
             _ => return None,
         };
@@ -76,9 +76,11 @@ impl Rule {
                 let verdict = predicate.judge(document);
                 (verdict != Verdict::True).then(|| verdict.to_string())
             }
-            Test::Time { path, unit, is_end } => {
+            Test::Time { path, unit, age_millis } => {
                 let before = before.map(EncodedDocument::root);
-                Some(unclear_at(path, (*unit, *is_end), document.root(), before)?.describe(path))
+                Some(
+                    unclear_at(path, (*unit, *age_millis), document.root(), before)?.describe(path),
+                )
             }
         }
     }

@@ -354,12 +354,14 @@ async fn a_number_long_before_its_write_is_no_end() -> psdb_core::Result<()> {
         offers.insert_one(&json!({"u": 2, "ends": now - 364 * day})).await?;
         offers.insert_one(&json!({"u": 3, "ends": "2008-05-01T00:00Z"})).await?;
 
-        // With a unit, or as the beginning of an age, an old number is a time.
-        offers.set_expiry_in(Expiry::at("ends"), TimeUnit::Seconds).await?;
+        // An age counts, and with a unit an old number is a time.
+        offers.set_expiry(Expiry::after("began", HOUR)).await?;
+        offers.insert_one(&json!({"began": durations[0]})).await.expect_err("it is long past");
+        offers.set_expiry(Expiry::after("ends", Duration::from_secs(30 * year))).await?;
         offers.insert_one(&json!({"u": 4, "ends": durations[0]})).await?;
-        assert_eq!(offers.count_all().await?.count, 1);
-        offers.set_expiry(Expiry::after("began", Duration::from_hours(1))).await?;
-        offers.insert_one(&json!({"u": 5, "began": durations[0]})).await?;
+        assert_eq!(offers.count("lambda d: d['u'] == 4").await?.count, 1);
+        offers.set_expiry_in(Expiry::at("ends"), TimeUnit::Seconds).await?;
+        offers.insert_one(&json!({"u": 5, "ends": durations[0]})).await?;
         assert_eq!(offers.count_all().await?.count, 1);
     }
     Ok(())

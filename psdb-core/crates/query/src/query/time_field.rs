@@ -11,7 +11,7 @@
 //! expire. The other units read a text without an offset as UTC, and have no last year. Parts of a
 //! millisecond are rounded up.
 //!
-//! If the field has the end of the document, `auto` also refuses a number that is long past.
+//! `auto` also refuses a number by which the document would have expired long before its write.
 //!
 //! Every replica computes these times for its index, so they are a part of the on-disk format.
 
@@ -147,15 +147,15 @@ fn has_zone(time: &str) -> bool {
 
 /// Why the value at `path` is unclear, unless it is clear or the document had it `before`.
 ///
-/// The value `is_end` if the expiry adds no age to it.
+/// The expiry adds `age_millis` to the time.
 pub fn unclear_at(
     path: &FieldPath,
-    (unit, is_end): (TimeUnit, bool),
+    (unit, age_millis): (TimeUnit, u64),
     document: ObjectRef<'_>,
     before: Option<ObjectRef<'_>>,
 ) -> Option<Unclear> {
     let value = value_or_array_at(path, document)?;
-    let may_be_duration = || is_end && unit == TimeUnit::Auto && is_long_past(value, document);
+    let may_be_duration = || unit == TimeUnit::Auto && is_long_past(value, age_millis, document);
     let unclear =
         unclear(value, unit).or_else(|| may_be_duration().then_some(Unclear::LongPast))?;
 
@@ -175,10 +175,13 @@ pub fn unclear_at(
     (!old.is_some_and(is_same)).then_some(unclear)
 }
 
-/// Whether a value is a number whose time was more than a year ago when `document` was written.
-fn is_long_past(value: ValueRef<'_>, document: ObjectRef<'_>) -> bool {
+/// Whether a value is a number that ends `document` more than a year before it was written.
+fn is_long_past(value: ValueRef<'_>, age_millis: u64, document: ObjectRef<'_>) -> bool {
     let millis = |value| Some(time_in(value, TimeUnit::Auto)?.as_millis());
-    let past = || millis(document.get("_updated_at")?)?.checked_sub(millis(value)?);
+    let past = || {
+        let end = millis(value)?.saturating_add(age_millis);
+        millis(document.get("_updated_at")?)?.checked_sub(end)
+    };
     matches!(value, ValueRef::Int(_) | ValueRef::Float(_)) && past() > Some(YEAR_MILLIS)
 }
 
@@ -228,9 +231,10 @@ impl Unclear {
                  or milliseconds since 1970, a text such as 2030-01-01T12:00Z, or null for never"
             }
             Unclear::LongPast => {
-                "a number that is a duration, or a time more than a year before the write; add the \
-                 present time to a duration; for such old times, write a text such as \
-                 2020-01-01T12:00Z, or set the expiry with the unit 'seconds' or 'milliseconds'"
+                "a number that is a duration, or by which the document expired more than a year \
+                 before its write; add the present time to a duration. If such documents are to be \
+                 deleted, write a text such as 2020-01-01T12:00Z, or set the expiry with the unit \
+                 'seconds' or 'milliseconds'"
             }
             Unclear::Array => "an array in its path; write one time, outside of arrays",
             Unclear::NoTime => {
@@ -298,8 +302,7 @@ mod tests {
         ] {
             let document = document(json);
             let time = time_at(&path, unit, document.root()).map(|time| time.0);
-            let found =
-                unclear_at(&path, (unit, false), document.root(), None).map_or(Ok(time), Err);
+            let found = unclear_at(&path, (unit, 0), document.root(), None).map_or(Ok(time), Err);
             assert_eq!(found, expected, "{json} in {unit:?}");
             assert!(found.is_ok() || unit != Auto || time.is_none(), "{json} would expire");
         }
@@ -319,7 +322,7 @@ mod tests {
             ("a.b", "null", "[]", None),
         ] {
             let (path, old, new) = (FieldPath::new(path), document(before), document(after));
-            let found = unclear_at(&path, (TimeUnit::Auto, true), new.root(), Some(old.root()));
+            let found = unclear_at(&path, (TimeUnit::Auto, 0), new.root(), Some(old.root()));
             assert_eq!(found, expected, "{before} to {after}");
         }
     }
