@@ -24,9 +24,11 @@ export async function startRelay(context, { origin }) {
       await interruption;
     }
 
-    const onward = http.request(origin + url, { method, headers, agent: false }, (answer) =>
-      pipeline(answer, response.writeHead(answer.statusCode, answer.headers), () => {}),
-    );
+    const onward = http.request(origin + url, { method, headers, agent: false }, (answer) => {
+      // The page may have given up its request meanwhile, and then `pipeline` would throw.
+      if (response.destroyed) answer.destroy();
+      else pipeline(answer, response.writeHead(answer.statusCode, answer.headers), () => {});
+    });
     request.pipe(onward).on("error", () => response.destroy());
   });
   await once(listener.listen(0, "127.0.0.1"), "listening");
