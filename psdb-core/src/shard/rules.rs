@@ -78,9 +78,8 @@ impl Rule {
             }
             Test::Time { path, unit, age_millis } => {
                 let before = before.map(EncodedDocument::root);
-                Some(
-                    unclear_at(path, (*unit, *age_millis), document.root(), before)?.describe(path),
-                )
+                let unclear = unclear_at(path, (*unit, *age_millis), document.root(), before)?;
+                Some(unclear.describe(path))
             }
         }
     }
