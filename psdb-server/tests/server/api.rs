@@ -622,18 +622,17 @@ async fn a_lock_is_granted_once_and_its_token_fences() {
     assert!(next.into_inner().lock.expect("it says which").token > first);
 }
 
-/// A request with a deadline ends in time although no worker runs.
+/// A request with a deadline ends in time although no worker runs. It goes over HTTP, because a
+/// client of gRPC has a timer of its own, which can end the call before the node's answer arrives.
 #[tokio::test]
 async fn a_request_ends_at_its_deadline_without_a_worker() {
     let mut cluster = small_cluster().await;
     cluster.node("w1").kill();
-    let mut api = documents(&cluster, "m1").await;
-    let mut request = Request::new(insert("{}", None));
-    request.set_timeout(Duration::from_millis(700));
+    let path = "/v1/databases/notes/documents/a?timeout=700ms";
     let begin = std::time::Instant::now();
-    let status = refused(api.insert_document(request).await);
+    let (_, body) = fetch(&cluster.clients["m1"], "DELETE", path).await;
     assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
-    assert!(matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded), "{status:?}");
+    assert!(body.contains("UNAVAILABLE") || body.contains("DEADLINE_EXCEEDED"), "{body}");
 }
 
 /// A stream of insertions has one result for each document, in their order.
