@@ -247,9 +247,48 @@ async fn a_master_with_a_full_disk_is_named_and_does_not_lead() {
     assert_eq!(cluster.failure(&full).await.expect("exists"), None);
 }
 
+async fn write_large(cluster: &Cluster, notes: &Database, kind: &str) -> Result<(), Error> {
+    let large = json!({"text": "x".repeat(3 << 20)});
+    match kind {
+        "insert" => notes.insert_one(&large).await.map(drop),
+        "update" => notes.update_one(&"first".into(), &large).await.map(drop),
+        _ => {
+            let client = cluster.client();
+            let insert = client.transaction(async |tx| notes.within(&tx).insert_one(&large).await);
+            insert.await.map(drop)
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_write_takes_any_successor_and_is_tried_again_while_there_is_none() {
+    // Worker 0 leads.
+    for unwilling in [&[1][..], &[2], &[1, 2]] {
+        for kind in ["insert", "update", "transaction"] {
+            let (cluster, notes) = start(18).await;
+            let workers = workers(&cluster).await;
+            for at in unwilling {
+                cluster.retire(&workers[*at]).await.expect("exists");
+            }
+            let disk = leave(&cluster, &workers[0], 5 << 19).await;
+
+            let written = write_large(&cluster, &notes, kind).await;
+            if unwilling.len() == 1 {
+                assert_eq!(written, Ok(()), "{kind} without {unwilling:?}");
+                continue;
+            }
+            let error = written.expect_err("no replica takes over");
+            assert!(error.is_retryable(), "{kind}: {error:?}");
+            assert!(error.to_string().contains("has no room for this write"), "{kind}: {error}");
+
+            disk.set_capacity(None);
+            assert_eq!(write_large(&cluster, &notes, kind).await, Ok(()), "{kind}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_write_that_is_larger_than_the_free_space_needs_a_majority_and_blocks_nothing() {
-    let large = json!({"text": "x".repeat(3 << 20)});
     // Worker 0 leads.
     for small in [&[0][..], &[1], &[0, 1], &[1, 2]] {
         for kind in ["insert", "update", "transaction"] {
@@ -260,17 +299,7 @@ async fn a_write_that_is_larger_than_the_free_space_needs_a_majority_and_blocks_
                 disks.push(leave(&cluster, &workers[*at], 5 << 19).await);
             }
 
-            let written = match kind {
-                "insert" => notes.insert_one(&large).await.map(drop),
-                "update" => notes.update_one(&"first".into(), &large).await.map(drop),
-                _ => {
-                    let client = cluster.client();
-                    let insert =
-                        client.transaction(async |tx| notes.within(&tx).insert_one(&large).await);
-                    insert.await.map(drop)
-                }
-            };
-            match (small.len(), written) {
+            match (small.len(), write_large(&cluster, &notes, kind).await) {
                 (1, Ok(())) => reports(&cluster, ProblemKind::SnapshotWaits).await,
                 (2, Err(Error::DiskFull { .. })) => {}
                 (_, written) => panic!("{kind} with {small:?}: {written:?}"),

@@ -19,7 +19,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use crate::env::Space;
-use crate::raft::engine::members::{is_majority, known_leader};
+use crate::raft::engine::members::{group_name, is_majority, known_leader};
 use crate::raft::engine::role_watch::RoleWatch;
 use crate::raft::group::{Group, Parts};
 use crate::raft::network::message::{RaftReply, RaftRequest};
@@ -27,7 +27,7 @@ use crate::raft::proposer::ProposeError;
 use crate::raft::state::state_machine::StateMachine;
 use crate::storage::Claim;
 use crate::transport::BoxFuture;
-use crate::types::Error;
+use crate::types::{Error, NodeId, Outcome};
 
 /// A smaller write fits into the reserve of a disk of 64 MiB.
 pub(in crate::raft) const LARGE_BYTES: usize = 2 << 20;
@@ -45,7 +45,8 @@ impl<S: StateMachine> Group<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::DiskFull`]; [`ProposeError::NotLeader`] after it has handed over the lead.
+    /// [`Error::DiskFull`]; [`ProposeError::NotLeader`] after it has handed over the lead, and
+    /// [`Error::Unavailable`] while it cannot.
     pub(crate) async fn find_room(&self, size_bytes: usize) -> Result<Option<Claim>, ProposeError> {
         if size_bytes < LARGE_BYTES {
             return Ok(None);
@@ -89,8 +90,7 @@ impl Parts {
             // Other writes may have claimed the disk space meanwhile.
             if let Some(space) = self.space().filter(|_| !self.wal.fits(bytes)) {
                 if has_majority && !able.contains(&own) {
-                    self.elections.pass_lead(able.first().copied()).await?;
-                    return Err(ProposeError::NotLeader(known_leader(&self.raft)));
+                    return Err(self.leave_to(able).await);
                 }
                 let path = self.applier.place().dir.display().to_string();
                 let (free_bytes, reserve_bytes) = (space.free_bytes, bytes + space.reserve_bytes());
@@ -107,5 +107,22 @@ impl Parts {
             claim.set(bytes / 2);
             Ok(claim)
         })
+    }
+
+    /// Hands the lead to one of `able`. Either answer makes the client try again, because a
+    /// successor that cannot take over now is usually catching up.
+    async fn leave_to(&self, able: Vec<NodeId>) -> ProposeError {
+        match self.elections.pass_lead_among(Some(able)).await {
+            Ok(()) => ProposeError::NotLeader(known_leader(&self.raft)),
+            Err(ProposeError::Failed(Error::NotReady { reason, .. })) => {
+                let what = group_name(self.options.group);
+                let reason = format!(
+                    "the disk of its leader has no room for this write, and no other replica can \
+                     take over: {reason}"
+                );
+                Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into()
+            }
+            Err(error) => error,
+        }
     }
 }

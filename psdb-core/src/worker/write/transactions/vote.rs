@@ -57,7 +57,7 @@ impl Transactions {
         let is_alone = part.others.is_empty();
         let stored_bytes = if part.commits().any(Commit::grows) { part.size_bytes() } else { 0 };
         let (_room, refusal) = match replica.find_room(stored_bytes).await {
-            Err(ProposeError::Failed(full)) => (None, Some(full)),
+            Err(ProposeError::Failed(full @ Error::DiskFull { .. })) => (None, Some(full)),
             room => (room?, self.admit((shard, replica), map, holder, &part).await.err()),
         };
         let count = if refusal.is_none() { part.commits().count() } else { 0 };
