@@ -307,7 +307,8 @@ pub fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
         Error::Overloaded { waiting, limit, .. } => {
             &[("waiting", waiting.to_string()), ("limit", limit.to_string())]
         }
-        Error::DiskFull { free_bytes, reserve_bytes, .. } => {
+        // The figures of another node's disk are not known.
+        Error::DiskFull { free_bytes, reserve_bytes: reserve_bytes @ 1.., .. } => {
             &[("free_bytes", free_bytes.to_string()), ("reserve_bytes", reserve_bytes.to_string())]
         }
         Error::Corrupt { path, offset, .. } => {
@@ -506,6 +507,12 @@ mod tests {
         assert_eq!(outcome_of(&status), Outcome::Unknown);
         let info = status.get_details_error_info().expect("it has an ErrorInfo");
         assert_eq!(info.metadata.get("reserve_bytes").map(String::as_str), Some("2"));
+    }
+
+    #[test]
+    fn the_disk_of_another_node_has_no_figures() {
+        let full = Error::DiskFull { path: "node w2".into(), free_bytes: 0, reserve_bytes: 0 };
+        assert_eq!(numbers(&full, usize::MAX), HashMap::new());
     }
 
     #[test]

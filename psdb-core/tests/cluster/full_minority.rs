@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use psdb_core::client::{Database, Expiry, IndexState};
+use psdb_core::client::{Database, Expiry, IndexState, Retention};
 use psdb_core::env::SimDisk;
 use psdb_core::internal::env::{Disk, OpenMode};
 use psdb_core::internal::protocol::ProblemKind;
@@ -145,7 +145,8 @@ async fn with_a_full_disk_and_a_dead_worker_only_deletions_work() {
     assert!(refused.to_string().contains("nearly full"), "{refused}");
 
     cluster.crash(dead).await.expect("crashes");
-    let cause = format!("the disk of node {full} is nearly full");
+    let cause =
+        format!("the disk of node {full} (while node {dead} does not answer) is nearly full");
     eventually(&cluster, "a refusal with the cause", || async {
         notes.insert_one(&json!({})).await.is_err_and(|error| error.to_string().contains(&cause))
     })
@@ -311,5 +312,76 @@ async fn a_write_that_is_larger_than_the_free_space_needs_a_majority_and_blocks_
             }
             catches_up(&cluster, &workers[small[0]]).await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_kind_of_write_is_tried_again_while_a_full_leader_has_no_successor() {
+    let mut failed = Vec::new();
+    for kind in ["insert", "update", "upsert", "claim", "many", "transaction", "with a feed"] {
+        let (cluster, notes) = start(21).await;
+        if kind == "with a feed" {
+            notes.enable_feed(Retention::default()).await.expect("has room");
+        }
+        let workers = workers(&cluster).await;
+        for follower in &workers[1..] {
+            cluster.retire(follower).await.expect("exists");
+        }
+        let disk = leave(&cluster, &workers[0], NEARLY_FULL).await;
+
+        let (client, first, note) = (cluster.client(), "first".into(), note());
+        let write = async {
+            match kind {
+                "insert" => notes.insert_one(&note).await.map(drop),
+                "update" => notes.update_one(&first, &note).await.map(drop),
+                "upsert" => notes.update_one(&"new".into(), &note).upsert().await.map(drop),
+                "claim" => notes.find_one_and_update("lambda d: True", &note).await.map(drop),
+                "many" => notes.update_many("lambda d: True", &note).await.map(drop),
+                "transaction" => {
+                    let insert = async |tx| notes.within(&tx).insert_one(&note).await.map(drop);
+                    client.transaction(insert).await
+                }
+                _ => {
+                    let delete = async |tx| notes.within(&tx).delete_one(&first).await.map(drop);
+                    client.transaction(delete).await
+                }
+            }
+        };
+        let make_room = async {
+            cluster.env().sleep(Duration::from_secs(2)).await;
+            disk.set_capacity(None);
+        };
+        let (written, ()) = tokio::join!(write, make_room);
+        failed.extend(written.err().map(|error| format!("{kind}: {error}")));
+    }
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_write_waits_for_a_worker_that_restarts_and_names_one_that_stays_away() {
+    // Worker 0 leads.
+    for small in [0, 1] {
+        for kind in ["insert", "update", "transaction"] {
+            let (cluster, notes) = start(22).await;
+            let workers = workers(&cluster).await;
+            leave(&cluster, &workers[small], 5 << 19).await;
+            cluster.crash(&workers[2]).await.expect("crashes");
+
+            let restart = async {
+                cluster.env().sleep(Duration::from_secs(1)).await;
+                cluster.restart(&workers[2]).await.expect("restarts");
+            };
+            let (written, ()) = tokio::join!(write_large(&cluster, &notes, kind), restart);
+            assert_eq!(written, Ok(()), "{kind} with little room on {small}");
+        }
+
+        let (cluster, notes) = start(22).await;
+        let workers = workers(&cluster).await;
+        leave(&cluster, &workers[small], 5 << 19).await;
+        cluster.crash(&workers[2]).await.expect("crashes");
+        let refused = write_large(&cluster, &notes, "insert").await.expect_err("no majority");
+        assert!(matches!(refused, Error::DiskFull { .. }), "{refused:?}");
+        let absent = format!("node {} does not answer", workers[2]);
+        assert!(refused.to_string().contains(&absent), "{refused}");
     }
 }

@@ -161,7 +161,7 @@ impl<S: StateMachine> Group<S> {
     /// Hands the lead over to one of `members`. Returns the answer for the request that needs this:
     /// who leads now, or why no member took over.
     pub(crate) async fn give_way(&self, members: &BTreeMap<NodeId, Address>) -> ProposeError {
-        self.0.give_way(members).await
+        self.0.give_way(members.keys().copied().collect()).await
     }
 }
 
@@ -201,7 +201,9 @@ impl Parts {
                 |change: ChangeMembers<_, _>| raft.change_membership(change, false).boxed();
             let change = match step {
                 Step::Done | Step::Wait => return Ok(Reconfigured { done, behind }),
-                Step::HandOver => return Err(self.give_way(members).await),
+                Step::HandOver => {
+                    return Err(self.give_way(members.keys().copied().collect()).await);
+                }
                 Step::AddLearner(node, member) => raft.add_learner(node, member, false).boxed(),
                 Step::ChangeAddresses(moved) => change(ChangeMembers::SetNodes(moved)),
                 Step::ChangeVoters(voters) => change(ChangeMembers::ReplaceAllVoters(voters)),
@@ -211,7 +213,7 @@ impl Parts {
 
             // Until the leader has left, the group needs both it and its successor.
             if changes_voters && !members.contains_key(&self.options.node) {
-                return Err(self.give_way(members).await);
+                return Err(self.give_way(members.keys().copied().collect()).await);
             }
             Ok(Reconfigured { done, behind })
         })
@@ -261,8 +263,8 @@ impl Parts {
         peer_status::ask_statuses(&self.links, replicas, &status_request, timeout)
     }
 
-    async fn give_way(&self, members: &BTreeMap<NodeId, Address>) -> ProposeError {
-        match self.elections.pass_lead_among(Some(members.keys().copied().collect())).await {
+    pub(super) async fn give_way(&self, successors: Vec<NodeId>) -> ProposeError {
+        match self.elections.pass_lead_among(Some(successors)).await {
             Ok(()) => ProposeError::NotLeader(known_leader(&self.raft)),
             Err(error) => error,
         }

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | a majority with the leader | proposes it |
 //! | a majority without the leader | hands its lead to one of them |
+//! | a majority only with voters that have just stopped answering | lets the client try again |
 //! | no majority, and some disk is too small | refuses it |
 //!
 //! **See also:** `group::space` for disks that are nearly full; `admission` for the follower that
@@ -18,8 +19,9 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
+use super::full_disk_of;
 use crate::env::Space;
-use crate::raft::engine::members::{group_name, is_majority, known_leader};
+use crate::raft::engine::members::{group_name, is_majority};
 use crate::raft::engine::role_watch::RoleWatch;
 use crate::raft::group::{Group, Parts};
 use crate::raft::network::message::{RaftReply, RaftRequest};
@@ -46,7 +48,7 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     ///
     /// [`Error::DiskFull`]; [`ProposeError::NotLeader`] after it has handed over the lead, and
-    /// [`Error::Unavailable`] while it cannot.
+    /// [`Error::Unavailable`] while it cannot, or waits for a voter.
     pub(crate) async fn find_room(&self, size_bytes: usize) -> Result<Option<Claim>, ProposeError> {
         if size_bytes < LARGE_BYTES {
             return Ok(None);
@@ -74,7 +76,7 @@ impl Parts {
                 .collect();
 
             let mut able = Vec::from_iter(self.wal.fits(bytes).then_some(own));
-            let mut too_small = None;
+            let (mut too_small, mut missed) = (None, Vec::new());
             let has_majority = loop {
                 if is_majority(&members, |voter| able.contains(voter)) {
                     break true;
@@ -82,24 +84,32 @@ impl Parts {
                 match answers.next().await {
                     Some((voter, Ok(RaftReply::Fits(true)))) => able.push(voter),
                     Some((voter, Ok(RaftReply::Fits(false)))) => too_small = Some(voter),
-                    Some(_silent) => {}
+                    Some((voter, _)) => missed.push(voter),
                     None => break false,
                 }
             };
 
             // Other writes may have claimed the disk space meanwhile.
-            if let Some(space) = self.space().filter(|_| !self.wal.fits(bytes)) {
+            let refusal = if let Some(space) = self.space().filter(|_| !self.wal.fits(bytes)) {
                 if has_majority && !able.contains(&own) {
                     return Err(self.leave_to(able).await);
                 }
+                able.retain(|voter| *voter != own);
                 let path = self.applier.place().dir.display().to_string();
                 let (free_bytes, reserve_bytes) = (space.free_bytes, bytes + space.reserve_bytes());
-                return Err(Error::DiskFull { path, free_bytes, reserve_bytes }.into());
-            }
-            let too_small = too_small.and_then(|voter| members.membership().get_node(&voter));
-            if let Some(member) = too_small.filter(|_| !has_majority) {
-                let path = format!("node {}", member.address());
-                return Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 }.into());
+                let full = Error::DiskFull { path, free_bytes, reserve_bytes };
+                Some(self.with_own_node(&members, full))
+            } else {
+                let too_small = too_small.filter(|_| !has_majority);
+                too_small.and_then(|voter| members.membership().get_node(&voter)).map(full_disk_of)
+            };
+            if let Some(refusal) = refusal {
+                // A voter that has only just stopped answering is often restarting.
+                let may_return = |voter: &NodeId| missed.contains(voter) && !self.is_silent(*voter);
+                if is_majority(&members, |voter| able.contains(voter) || may_return(voter)) {
+                    return Err(self.passing(format!("it waits for a replica, because {refusal}")));
+                }
+                return Err(self.with_silent_voters(&members, refusal).into());
             }
 
             // This is the half for the log. The applier claims the space for the pages.
@@ -112,17 +122,18 @@ impl Parts {
     /// Hands the lead to one of `able`. Either answer makes the client try again, because a
     /// successor that cannot take over now is usually catching up.
     async fn leave_to(&self, able: Vec<NodeId>) -> ProposeError {
-        match self.elections.pass_lead_among(Some(able)).await {
-            Ok(()) => ProposeError::NotLeader(known_leader(&self.raft)),
-            Err(ProposeError::Failed(Error::NotReady { reason, .. })) => {
-                let what = group_name(self.options.group);
-                let reason = format!(
-                    "the disk of its leader has no room for this write, and no other replica can \
-                     take over: {reason}"
-                );
-                Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into()
-            }
-            Err(error) => error,
+        match self.give_way(able).await {
+            ProposeError::Failed(Error::NotReady { reason, .. }) => self.passing(format!(
+                "the disk of its leader has no room for this write, and no other replica can take \
+                 over: {reason}"
+            )),
+            answer => answer,
         }
+    }
+
+    /// A refusal after which the client tries again.
+    fn passing(&self, reason: String) -> ProposeError {
+        let what = group_name(self.options.group);
+        Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into()
     }
 }

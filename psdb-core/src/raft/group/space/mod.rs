@@ -24,9 +24,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use super::{Group, Parts};
 use crate::env::Task;
-use crate::raft::engine::Membership;
 use crate::raft::engine::members::{group_name, is_majority};
 use crate::raft::engine::role_watch::{RoleStatus, RoleWatch};
+use crate::raft::engine::{Member, Membership};
 use crate::raft::network::Links;
 use crate::raft::network::disk_space::CHECK_INTERVAL;
 use crate::raft::network::message::RaftRequest;
@@ -60,8 +60,7 @@ impl Parts {
                 let full =
                     members.nodes().find(|(node, _)| self.links.room.of(**node).lacks_room(now));
                 let Some((_, member)) = full else { return Ok(()) };
-                let path = format!("node {}", member.address());
-                Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 })
+                Err(self.with_silent_voters(&members, full_disk_of(member)))
             }
             Err(full) if goes_on => {
                 self.links.room.is_full.notify_one();
@@ -71,8 +70,37 @@ impl Parts {
                     outcome: Outcome::NotApplied,
                 })
             }
-            Err(full) => Err(self.with_claims(full.into())),
+            Err(full) => {
+                let refusal = self.with_claims(self.with_own_node(&members, full.into()));
+                Err(self.with_silent_voters(&members, refusal))
+            }
         }
+    }
+
+    /// The same refusal, with the node that has the path. All nodes may use the same one.
+    fn with_own_node(&self, members: &Membership, mut refusal: Error) -> Error {
+        if let Error::DiskFull { path, .. } = &mut refusal
+            && self.raft.library().is_some()
+            && let Some(own) = members.membership().get_node(&self.options.node)
+        {
+            *path = format!("{path} on node {}", own.address());
+        }
+        refusal
+    }
+
+    /// The same refusal, with the voters that do not answer. Starting them may be a cure too.
+    fn with_silent_voters(&self, members: &Membership, mut refusal: Error) -> Error {
+        let silent = members.voter_ids().filter(|voter| self.is_silent(*voter));
+        let silent: Vec<String> = silent
+            .filter_map(|voter| members.membership().get_node(&voter))
+            .map(|member| format!("node {} does not answer", member.address()))
+            .collect();
+        if let Error::DiskFull { path, .. } = &mut refusal
+            && !silent.is_empty()
+        {
+            *path = format!("{path} (while {})", silent.join(" and "));
+        }
+        refusal
     }
 
     /// The same refusal. If it says that nothing is free although the system shows space, it
@@ -109,10 +137,17 @@ impl Parts {
 
     /// Whether another member has disk space and answers.
     fn is_able(&self, node: NodeId) -> bool {
-        let now = self.options.env.instant();
-        let heard = self.links.room.of(node);
-        !heard.lacks_room(now) && !heard.is_silent(now)
+        !self.links.room.of(node).lacks_room(self.options.env.instant()) && !self.is_silent(node)
     }
+
+    fn is_silent(&self, node: NodeId) -> bool {
+        self.links.room.of(node).is_silent(self.options.env.instant())
+    }
+}
+
+/// The refusal for the disk of another member, whose figures a leader does not know.
+fn full_disk_of(member: &Member) -> Error {
+    Error::DiskFull { path: format!("node {}", member.address()), free_bytes: 0, reserve_bytes: 0 }
 }
 
 impl<S: StateMachine> Group<S> {

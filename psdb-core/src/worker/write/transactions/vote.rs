@@ -60,6 +60,10 @@ impl Transactions {
             Err(ProposeError::Failed(full @ Error::DiskFull { .. })) => (None, Some(full)),
             room => (room?, self.admit((shard, replica), map, holder, &part).await.err()),
         };
+        // A logged no is final, and the next leader may have room.
+        if let Some(passing @ Error::Unavailable { .. }) = refusal {
+            return Err(passing.into());
+        }
         let count = if refusal.is_none() { part.commits().count() } else { 0 };
         let rewrites = Rewrites { count, size_bytes: part.size_bytes() };
         let turn = replica.take_turn(rewrites, |shard| shard.pages_for_part(&part), timeout).await;

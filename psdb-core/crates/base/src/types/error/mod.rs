@@ -698,7 +698,9 @@ fn left_on_disk(free_bytes: u64, reserve_bytes: u64) -> String {
     if reserve_bytes == 0 {
         return String::new();
     }
-    format!(": {free_bytes} bytes are free, {reserve_bytes} are kept back for deleting")
+    format!(
+        ": {free_bytes} bytes are free, {reserve_bytes} are needed with the reserve for deleting"
+    )
 }
 
 /// How an error names a lease, or a place in a queue, that is lost.
