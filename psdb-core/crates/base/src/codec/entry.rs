@@ -17,8 +17,9 @@
 //! The index stores the length of the id next to each entry, so that the id is found without
 //! decoding the values.
 //!
-//! A field counts as missing if its path leads through a value that is not an object. The keys of
-//! one entry share [`CUT_BYTES`] equally; `key` describes how a longer key is cut.
+//! A path is *blocked* if it leads through a value that is neither an object nor null. Its field
+//! counts as missing, unless the index has [a value for that](IndexedFields::with_blocked_as). The
+//! keys of one entry share [`CUT_BYTES`] equally; `key` describes how a longer key is cut.
 //!
 //! Invariants:
 //! 1. An entry ends with its document's id, so no two entries of an index are equal.
@@ -67,6 +68,8 @@ pub struct IndexedFields {
     places: Box<[Place]>,
     /// For each path, its lambda if it is one.
     lambdas: Box<[Option<Compute>]>,
+    /// An object whose only field has the value of a blocked path.
+    blocked: Option<Bytes>,
 }
 
 /// Computes an indexed value of a document. It returns an object whose only field has the value,
@@ -97,13 +100,18 @@ impl IndexedFields {
         let paths: Vec<_> = fields.into_iter().map(FieldPath::new).collect();
         let cut = CUT_BYTES / paths.len().max(1);
         let places = paths.iter().map(|_| Place::default()).collect();
-        IndexedFields { lambdas: vec![None; paths.len()].into(), places, cut, paths }
+        IndexedFields { lambdas: vec![None; paths.len()].into(), places, cut, paths, blocked: None }
     }
 
     /// Compiles the paths that are lambdas. Without this their values are missing.
     pub fn with_lambdas(mut self, compile: impl Fn(&str) -> Compute) -> IndexedFields {
         self.lambdas = self.paths.iter().map(|path| path.lambda().map(&compile)).collect();
         self
+    }
+
+    /// Indexes a blocked path with the value of the only field of `holder`.
+    pub fn with_blocked_as(self, holder: EncodedDocument) -> IndexedFields {
+        IndexedFields { blocked: Some(holder.into_bytes()), ..self }
     }
 
     /// One field, whose indexed value is what `compute` makes of a document.
@@ -149,6 +157,7 @@ impl IndexedFields {
         let is_unchanged =
             |(path, place)| match [old, new].map(|document| value_near(document, path, place)) {
                 [Some(ValueRef::Float(a)), Some(ValueRef::Float(b))] => a.to_bits() == b.to_bits(),
+                [None, None] => self.blocked_value(old, path) == self.blocked_value(new, path),
                 [a, b] => a == b,
             };
         self.lambdas.iter().all(Option::is_none)
@@ -192,9 +201,14 @@ impl IndexedFields {
         for (at, (path, place)) in self.paths.iter().zip(&self.places).enumerate() {
             let computed;
             let value = match &self.lambdas[at] {
-                None => value_near(document, path, place),
-                Some(Compute(compute)) => {
-                    computed = compute(document);
+                None if let Some(value) = value_near(document, path, place) => Some(value),
+                lambda => {
+                    computed = match lambda {
+                        Some(Compute(compute)) => compute(document),
+                        None => {
+                            self.blocked_value(document, path).map(EncodedDocument::from_verified)
+                        }
+                    };
                     computed.as_ref().and_then(|object| Some(object.root().iter().next()?.1))
                 }
             };
@@ -224,6 +238,19 @@ impl IndexedFields {
             key.extend_from_slice(&entry[after_first..]);
             visit(&key, is_cut || rest_is_cut);
         }
+    }
+
+    /// The object with the value for a path that has none in `document`, if it is blocked.
+    fn blocked_value(&self, document: ObjectRef<'_>, path: &FieldPath) -> Option<Bytes> {
+        let mut value = ValueRef::Object(document);
+        for name in path.names() {
+            value = match value {
+                ValueRef::Object(object) => object.get(name)?,
+                ValueRef::Null => return None,
+                _ => return self.blocked.clone(),
+            };
+        }
+        None
     }
 
     /// The position at which the keys of an entry end and the id begins, and whether one of the

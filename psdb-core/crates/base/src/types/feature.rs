@@ -38,6 +38,11 @@ pub enum Feature {
     /// The first user makes users required, unless they were made optional before, and the last
     /// administrator stays.
     FirstUser,
+    /// A missing field is unknown in the lambda of an index, and an index lists the documents apart
+    /// on which reading its paths raises.
+    Unknown,
+    /// A shard keeps the votes on the transactions that it has applied.
+    Horizons,
     /// All that every running node has.
     Base,
 }
@@ -54,7 +59,11 @@ impl Feature {
             | Feature::ShardRecovery
             | Feature::CrossDatabaseMarks
             | Feature::Compression => 5,
-            Feature::CheckedExpiry | Feature::FirstUser | Feature::Base => 6,
+            Feature::CheckedExpiry
+            | Feature::FirstUser
+            | Feature::Unknown
+            | Feature::Horizons
+            | Feature::Base => 6,
         }
     }
 

@@ -124,6 +124,8 @@ bugs! {
     OtherShardsNotChecked: "other-shards-not-checked",
     /// A snapshot does not check that the states of its shards were true at one moment.
     SnapshotNotChecked: "snapshot-not-checked",
+    /// A query does not check whether a shard was behind a transaction that another has applied.
+    HorizonIgnored: "horizon-ignored",
     /// A leader votes no without an entry, also if the request has got a yes before.
     VoteNotLogged: "vote-not-logged",
     /// A filter is not tested against a document as it was before its change.

@@ -106,6 +106,7 @@ pub(super) fn compile(
 
     for (lambda, program) in lambdas.iter_mut().zip(&mut compiled) {
         let Some((text, own)) = lambda else { continue };
+        program.iter().try_for_each(|program| program.check_methods(text))?;
         let (own, shared) = (own.values()?, shared.values()?);
         let values = |name: &str| value_in(own, name).or_else(|| value_in(shared, name));
         let mut sent = explicit(text, &values, &Known::Data, Role::Query)?;

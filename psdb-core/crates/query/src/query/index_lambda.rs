@@ -5,23 +5,23 @@
 //! | returns a value that a document could have | this value. A tuple counts as a list |
 //! | returns a time | the text by which times are sorted |
 //! | returns a date or a `timedelta` | its text, or its seconds |
-//! | raises | a missing value |
-//! | returns anything else, or needs too many steps | [`unknown`], which every search includes |
+//! | is unknown | null |
+//! | raises, returns anything else, or needs too many steps | [`unknown`], which every search includes |
 //!
 //! Every replica runs the lambda while it applies an entry. So the result must depend only on the
 //! document. That is why `now` is refused, `re`, whose steps depend on the patterns that ran
 //! before, powers and some functions of `math`, whose last digits depend on the system's library,
 //! and `ZoneInfo`, whose rules change between releases.
 //!
-//! Below level 4 times can only be compared and read. A lambda that may do more with them
-//! ([`needs_functions`]) has other results there, which [`compile_earlier`] computes.
+//! Earlier levels have other results ([`Generation`]).
 //!
 //! **See also:** `plan::field`, which finds these lambdas in queries.
 
 use std::sync::Arc;
 
-use super::eval::compiler;
-use super::eval::object::{Builtin, Method};
+use super::eval::object::{Builtin, Method, Object};
+use super::eval::times::Noting;
+use super::eval::{self, compiler};
 use super::program::Compiled;
 use super::syntax::ast::{Kind, Node};
 use super::syntax::bind::{Room, bind};
@@ -30,9 +30,9 @@ use super::syntax::slots::Slots;
 use super::syntax::token::{Piece, Token, TokenKind};
 use super::syntax::{now, parser};
 use super::{EvalError, Meter, Program};
-use crate::codec::entry::Compute;
+use crate::codec::entry::{Compute, IndexedFields};
 use crate::codec::key::CUT_BYTES;
-use crate::codec::{EncodedDocument, ObjectRef};
+use crate::codec::{EncodedDocument, ObjectRef, ValueRef};
 use crate::types::{Error, FieldPath, Result, Value};
 
 /// How the expressions of PSDB, of SQL and of JSONPath begin that people take for paths.
@@ -62,7 +62,10 @@ pub fn path(text: &str) -> Result<FieldPath> {
 /// Refuses the field of a new index that is meant as a lambda or as the body of one, but would be
 /// taken as a name that no document has. A name in double quotes is always accepted.
 pub fn check_name(written: &str) -> Result<()> {
-    if FieldPath::is_lambda(written) || written.starts_with('"') {
+    if FieldPath::is_lambda(written) {
+        return Program::compile(written).map_or(Ok(()), |program| program.check_methods(written));
+    }
+    if written.starts_with('"') {
         return Ok(());
     }
     // `lambda max: nm` is a plausible name.
@@ -109,14 +112,33 @@ fn no_path(written: &str, why: &str) -> Error {
     Error::InvalidName { kind: "index field".into(), name, reason }
 }
 
-/// Compiles a lambda that [`path`] has accepted.
-pub fn compile(text: &str) -> Compute {
-    compiled(text, false)
+/// The rules by which an index computes its values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Generation {
+    /// As [`Generation::Python`], but times can only be compared and read. Below level 4 it is that
+    /// of each lambda that may do more with them ([`needs_functions`]).
+    EarlierTimes,
+    /// The lambda is evaluated as in Python, and a value is missing if it raises. Indexes below
+    /// level 6 have this, and so have the claims of all unique indexes.
+    Python,
+    /// Those of today.
+    Present,
 }
 
-/// As [`compile`], with the results of the levels below 4.
-pub fn compile_earlier(text: &str) -> Compute {
-    compiled(text, true)
+/// The fields of an index with these paths, which [`path`] has accepted if they are lambdas.
+pub fn fields(paths: &[String], generation: Generation) -> IndexedFields {
+    let fields = IndexedFields::new(paths.iter().map(String::as_str));
+    let fields = fields.with_lambdas(|text| compiled(text, generation));
+    match holding(unknown()).filter(|_| generation == Generation::Present) {
+        Some(unknown) => fields.with_blocked_as(unknown),
+        None => fields,
+    }
+}
+
+/// Whether an index may have [`unknown`] for a path: a lambda may raise, and so does reading a
+/// field of a value that is no object.
+pub fn may_raise(path: &FieldPath) -> bool {
+    path.lambda().is_some() || path.names().len() > 1
 }
 
 /// Whether a lambda may have other results below level 4, or is refused there. The answer is a part
@@ -185,10 +207,11 @@ pub(super) fn program(text: &str) -> Option<Program> {
     Some(Program::new(Compiled::of(code, 0, None, false), Vec::new()))
 }
 
-fn compiled(text: &str, is_earlier: bool) -> Compute {
+fn compiled(text: &str, generation: Generation) -> Compute {
     let program = program(text);
     Compute(Arc::new(move |document| match &program {
-        Some(program) => compute(program, document, is_earlier),
+        Some(program) if generation == Generation::Present => compute(program, document),
+        Some(program) => compute_as_python(program, document, generation),
         None => holding(unknown()),
     }))
 }
@@ -199,12 +222,24 @@ pub fn unknown() -> Value {
     Value::Object(vec![("?".to_owned(), "?".repeat(CUT_BYTES).into())])
 }
 
-fn compute(
+fn compute(program: &Program, document: ObjectRef<'_>) -> Option<EncodedDocument> {
+    let meter = Meter::default().with_document_fuel(STEPS);
+    let key = |value: Object<'_>| {
+        let mut noting = Noting::default();
+        let value = value.to_noted_value(&meter, &mut noting)?;
+        Ok(noting.done().keyed(value))
+    };
+    let value = eval::indexed((program.code(), &[]), ValueRef::Object(document), &meter, key);
+    value.and_then(holding).or_else(|| holding(unknown()))
+}
+
+fn compute_as_python(
     program: &Program,
     document: ObjectRef<'_>,
-    is_earlier: bool,
+    generation: Generation,
 ) -> Option<EncodedDocument> {
-    let meter = Meter::default().with_document_fuel(STEPS).with_earlier_times(is_earlier);
+    let meter = Meter::default().with_document_fuel(STEPS).strict(true);
+    let meter = meter.with_earlier_times(generation == Generation::EarlierTimes);
     let known = match program.evaluate_noted(document, &meter) {
         Ok((value, times)) => holding(times.keyed(value)),
         Err(EvalError::Raised(_)) => return None,

@@ -18,7 +18,6 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::bindings::{size_bytes, used_by};
-use super::eval::compiler::not_false::NOT_FALSE;
 use super::search::bm25::STATISTICS;
 use super::syntax::bind::{Copies, Room, bind};
 use super::syntax::explicit::{Role, explicit, with_new_name};
@@ -41,12 +40,24 @@ pub const LAMBDA_MARK: &str = "$psdb::Lambda";
 pub struct Lambda {
     pub(super) text: String,
     pub(super) parameters: Parameters,
-    pub(super) has_defaults: bool,
+    pub(super) expects: Expects,
+}
+
+/// Which of the fields that a lambda reads may be missing in all documents. An aggregate or a join
+/// takes any other such field for a misspelt one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expects {
+    /// None: a user has written a path, and not its `get`.
+    Nothing,
+    /// Those that it reads with `get`, or tests with `in`.
+    Written,
+    /// All: a model names them.
+    All,
 }
 
 /// A lambda without parameters. [`Lambda::bind`] adds them.
 pub fn lambda(text: impl Into<String>) -> Lambda {
-    Lambda { text: text.into(), parameters: Parameters::default(), has_defaults: false }
+    Lambda { text: text.into(), parameters: Parameters::default(), expects: Expects::Written }
 }
 
 impl<T: Into<String>> From<T> for Lambda {
@@ -80,7 +91,10 @@ impl Lambda {
                 format!("({parent} or {{}}).get({name})")
             }
         });
-        lambda(path.lambda().map_or(format!("lambda d: {read}"), str::to_owned))
+        match path.lambda() {
+            Some(text) => lambda(text),
+            None => lambda(format!("lambda d: {read}")).for_path(),
+        }
     }
 
     /// Sets the value of the name `name` in the lambda: any serde value.
@@ -121,10 +135,14 @@ impl Lambda {
         lambda("lambda d: d['_id']")
     }
 
-    /// Says that a missing field has a default in the caller's model. A pipeline then has no note
-    /// about the fields that this lambda reads with `get`.
-    pub fn with_defaults(self) -> Lambda {
-        Lambda { has_defaults: true, ..self }
+    /// Says that the caller's model names the fields that it reads, so none of them is misspelt.
+    pub fn of_model(self) -> Lambda {
+        Lambda { expects: Expects::All, ..self }
+    }
+
+    /// Says that it stands for a path, so its `get` does not tell that a field may be missing.
+    pub fn for_path(self) -> Lambda {
+        Lambda { expects: Expects::Nothing, ..self }
     }
 
     /// The text of a lambda without parameters, as an index or a rule stores it.
@@ -143,14 +161,6 @@ impl Lambda {
     pub fn renamed_text(text: &str, from: &str, to: &str) -> String {
         let renamed = text.contains(from).then(|| with_new_name(text, from, to));
         renamed.flatten().unwrap_or_else(|| text.to_owned())
-    }
-
-    /// The filter that also matches the documents which this one cannot decide: a condition raises,
-    /// and the others do not exclude the document. It never raises. A text with a mistake stays.
-    pub fn not_false(self) -> Lambda {
-        let Ok((parameter, body)) = parser::parse(&self.text) else { return self };
-        let text = format!("lambda {parameter}: {NOT_FALSE}({})", printer::print_expression(&body));
-        Lambda { text, ..self }
     }
 
     /// The text as it was given, without the values of the parameters.

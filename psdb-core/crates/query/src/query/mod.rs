@@ -10,12 +10,12 @@
 //! `program_cache` and `template` do these steps once for all values of a lambda's parameters.
 //!
 //! A lambda returns exactly what CPython 3.11 returns, or the query is refused with a column and a
-//! hint. It never matches a wrong document silently. `docs/query-language.md` lists the intended
-//! differences.
+//! hint. Where CPython raises for a missing field or a `None`, the value is unknown. Any other
+//! exception ends the request (`eval::logic`). `docs/query-language.md` lists the differences.
 //!
 //! Invariants:
 //! 1. No text and no document makes this code panic, run without end, or use all memory (`limits`).
-//! 2. A plan yields every document for which the filter is true.
+//! 2. A plan yields every document on which the filter is true or raises.
 //! 3. Lambdas use no clock and no randomness, and this module knows nothing about storage.
 //!
 //! **See also:** `client`, which merges the results of several shards.
@@ -65,8 +65,9 @@ pub use eval::exception::EvalError;
 pub use eval::meter::Meter;
 pub use execute::aggregate::Sum;
 pub use execute::brief::{Brief, BriefAnswer};
-pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
+pub use execute::executor::{Counted, Execution, Found, Results, count, count_within};
 pub use execute::selection::{Among, candidates};
+pub use execute::skipped::Skipped;
 pub use explain::{Asked, analyze_spilling, explain};
 pub use lambda::Parameters;
 pub use program::Program;

@@ -4,10 +4,10 @@ use std::cell::LazyCell;
 
 use super::syntax::ast::Node;
 use super::syntax::printer::print_expression;
-use super::{EvalError, Meter, Program, id_of};
+use super::{Meter, Program, id_of};
 use crate::codec::document::ValueRef;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS};
-use crate::types::{DocumentId, Error, Result, Value};
+use crate::types::{Error, Result, Value};
 
 /// How much of a name or a value an error repeats.
 const SHOWN_BYTES: usize = 60;
@@ -29,14 +29,8 @@ pub fn computed_fields(
     document: &EncodedDocument,
     meter: &Meter,
 ) -> Result<EncodedDocument> {
-    let value = lambda.evaluate_within(document, meter).map_err(|error| match error {
-        EvalError::Raised(raised) => {
-            let id = DocumentId::from(id_of(document));
-            Error::LambdaRaised { id, raised: raised.to_string() }
-        }
-        EvalError::Limit(limit) => Error::QueryLimit { limit },
-        EvalError::Cancelled => Error::Cancelled,
-    })?;
+    let value = lambda.evaluate_patch(document, meter);
+    let value = value.map_err(|error| error.on_document(id_of(document)))?;
     let Value::Object(fields) = value else {
         let kind = value.type_name();
         return Err(invalid(format!(

@@ -2,7 +2,8 @@
 //! indexes, and the filters that transactions have read by.
 //!
 //! Every replica runs them, so the verdict must depend only on the document. They have the
-//! restrictions of the lambda of an index.
+//! restrictions of the lambda of an index. A rule or a condition is evaluated as in Python, so
+//! that a stored one says the same in every release.
 //!
 //! **See also:** `index_lambda` for these restrictions.
 
@@ -15,14 +16,18 @@ use crate::codec::EncodedDocument;
 use crate::types::{Error, Limits, PyError, Result};
 
 /// A compiled rule, condition or filter.
-pub struct Predicate(Option<Program>);
+pub struct Predicate {
+    program: Option<Program>,
+    /// Whether it is evaluated as in Python.
+    is_strict: bool,
+}
 
 /// What a predicate says about one document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The value of the lambda is true in Python.
+    /// The lambda is true.
     True,
-    /// It is false in Python.
+    /// It is false, or unknown.
     False,
     /// The lambda has raised an exception.
     Raised(PyError),
@@ -53,37 +58,39 @@ impl Predicate {
     ///
     /// As [`Predicate::checked`].
     pub fn checked_new(text: &str) -> Result<String> {
-        let text = Predicate::checked(&Lambda::explicit_text(text)?)?;
-        Program::compile(&text)?.check_is_condition()?;
-        Ok(text)
+        let checked = Predicate::checked(&Lambda::explicit_text(text)?)?;
+        let program = Program::compile(&checked)?;
+        program.check_is_condition()?;
+        program.check_methods(text)?;
+        Ok(checked)
     }
 
     /// Compiles a lambda that [`Predicate::checked`] has accepted. Any other decides nothing.
     pub fn compile(text: &str) -> Predicate {
-        Predicate(Program::compile(text).ok())
+        Predicate { program: Program::compile(text).ok(), is_strict: true }
     }
 
     /// Compiles the filter of a query. One that breaks the restrictions decides nothing.
-    pub fn of_filter(text: &str, bindings: &Bindings) -> Predicate {
+    pub fn of_filter(text: &str, bindings: &Bindings, is_strict: bool) -> Predicate {
         let is_allowed = lexer::tokens(text).is_ok_and(|tokens| refused_word(&tokens).is_none());
         // A replica of the release before has to come to the same verdict.
         let is_allowed = is_allowed && !may_need_months(text);
         // The content of a shared cache could change the number of steps.
         let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
         let program = programs.compile(Purpose::Filter, text).ok().filter(|_| is_allowed);
-        Predicate(program)
+        Predicate { program, is_strict }
     }
 
     /// Runs the lambda on a document in its stored form.
     pub fn judge(&self, document: &EncodedDocument) -> Verdict {
-        let Some(program) = &self.0 else {
+        let Some(program) = &self.program else {
             return Verdict::Undecided("its lambda is not valid".into());
         };
-        let meter = Meter::default().with_document_fuel(STEPS);
+        let meter = Meter::default().with_document_fuel(STEPS).strict(self.is_strict);
         match program.matches_within(document, &meter) {
             Ok(true) => Verdict::True,
             Ok(false) => Verdict::False,
-            Err(EvalError::Raised(raised)) => Verdict::Raised(raised),
+            Err(EvalError::Raised(raised) | EvalError::Unknown(raised)) => Verdict::Raised(raised),
             // The meter gives out whole slices, and only two of them fit.
             Err(EvalError::Limit(_)) if meter.is_document_spent() => Verdict::Undecided(
                 "one document took too many steps; the limit is about 8000".into(),

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use super::eval::code::{Code, FieldName};
 use super::eval::exception::EvalError;
+use super::eval::logic::Mode;
 use super::eval::meter::Meter;
 use super::eval::object::Object;
 use super::eval::shortcut::{self, Shortcut};
@@ -92,6 +93,10 @@ pub(super) struct Compiled {
     field: OnceLock<Option<Field>>,
     /// The path of the field that the lambda reads, if it does nothing else.
     path: Option<Box<[FieldName]>>,
+    /// The name of a method that it calls, and that no value has.
+    unknown_method: Option<Box<str>>,
+    /// Whether it computes a score or a distance of the module `search`.
+    ranks: bool,
     /// The indexes of the last plan that had lambdas, and these lambdas.
     indexed: Mutex<Option<CachedLambdas>, rank::IndexedLambdas>,
 }
@@ -134,8 +139,19 @@ impl Compiled {
         tree: Option<Arc<Tree>>,
         is_open: bool,
     ) -> Arc<Compiled> {
+        let (mut unknown_method, mut ranks) = (None, false);
+        code.visit_all(&mut |code| match code {
+            Code::MethodCall(call) if call.method.is_none() => {
+                unknown_method = Some(call.name.clone());
+            }
+            Code::Search(call) => ranks |= call.ranks(),
+            _ => {}
+        });
+
         let shortcut = Shortcut::of(&code);
         Arc::new(Compiled {
+            unknown_method,
+            ranks,
             fields: shortcut::fields_read(shortcut.as_ref(), &code),
             path: shortcut::only_path(&code),
             code,
@@ -263,6 +279,20 @@ impl Program {
         Err(invalid("a dict is no condition", 1, Some(hint)))
     }
 
+    /// Refuses the call of a method that no value has, which would raise on every document. `text`
+    /// is the lambda as it was written.
+    pub(super) fn check_methods(&self, text: &str) -> Result<()> {
+        let Some(name) = &self.0.compiled.unknown_method else { return Ok(()) };
+        let before = text.find(&format!(".{name}")).map_or("", |at| &text[..=at]);
+        Err(compiler::unknown_method(name, before.chars().count() as u32 + 1))
+    }
+
+    /// What a sort by this lambda has for an unknown key. A ranking puts it last in each direction.
+    pub(super) fn unknown_key(&self, descending: bool) -> Value {
+        // Texts sort after all numbers.
+        if self.0.compiled.ranks && !descending { Value::from("") } else { Value::Null }
+    }
+
     pub(super) fn code(&self) -> &Code {
         &self.0.compiled.code
     }
@@ -333,10 +363,10 @@ impl Program {
         let known = filter.and_then(|filter| filter.condition_with(indexed.as_deref()));
         let by_lambda = indexed.and_then(|indexed| indexed.field(self.with_constants().code()));
         let field = by_lambda.as_ref().or(self.first_field());
-        let mut orders = IndexOrder::all(field, known.as_deref(), indexes);
+        let mut orders = IndexOrder::all(field, known.as_deref(), indexes, false);
         if orders.is_empty() {
             let field = Field::of_time(self.code());
-            orders.extend(IndexOrder::of_times(field.as_ref(), known.as_deref(), indexes));
+            orders = IndexOrder::all(field.as_ref(), known.as_deref(), indexes, true);
         }
         let orders: Arc<[IndexOrder]> = orders.into();
         let filter = filter.map(|filter| Arc::downgrade(&filter.0));
@@ -367,7 +397,7 @@ impl Program {
         touch_fields(documents, || self.0.compiled.fields.iter().map(|field| &field.place));
     }
 
-    /// Whether the value of the lambda on `document` is true in Python.
+    /// Whether the lambda is true of `document`. It is not if its value is unknown.
     ///
     /// # Errors
     ///
@@ -393,28 +423,24 @@ impl Program {
         let read = steps_to_read(document);
         if let Some(shortcut) = &self.0.compiled.shortcut {
             meter.charge(shortcut.tests() + read)?;
-            if let Some(matches) = shortcut.matches(document, self.values()) {
+            if let Some(matches) =
+                shortcut.matches(document, self.values(), meter.mode(Mode::Filter))
+            {
                 return Ok(matches);
             }
         } else {
             meter.charge(read)?;
         }
-        self.evaluated_truth(document, meter)
+        self.evaluated_truth(ValueRef::Object(document), meter)
     }
 
     /// The result of [`Program::matches`], always without the shortcut.
-    pub(super) fn evaluated_truth<'d>(
+    pub(super) fn evaluated_truth(
         &self,
-        document: impl Into<ObjectRef<'d>>,
+        argument: ValueRef<'_>,
         meter: &Meter,
     ) -> Result<bool, EvalError> {
-        let truth = |value: Object<'_>| Ok(value.truthy());
-        eval::evaluate(
-            (self.code(), self.values()),
-            ValueRef::Object(document.into()),
-            meter,
-            truth,
-        )
+        eval::passes((self.code(), self.values()), argument, meter)
     }
 
     #[cfg(test)]
@@ -422,7 +448,7 @@ impl Program {
         self.0.compiled.shortcut.is_some()
     }
 
-    /// The value of the lambda on `document`, as JSON.
+    /// The value of the lambda on `document`, as JSON. What is unknown in it is null.
     ///
     /// # Errors
     ///
@@ -443,6 +469,19 @@ impl Program {
         meter: &Meter,
     ) -> Result<Value, EvalError> {
         self.evaluate_noted(document, meter).map(|(value, _)| value)
+    }
+
+    /// Like [`Program::evaluate_within`], for a value that is stored: what is unknown raises.
+    pub(super) fn evaluate_patch(
+        &self,
+        document: &EncodedDocument,
+        meter: &Meter,
+    ) -> Result<Value, EvalError> {
+        let document = document.root();
+        meter.next_document();
+        meter.charge(1 + steps_to_read(document))?;
+        let (lambda, document) = ((self.code(), self.values()), ValueRef::Object(document));
+        eval::evaluate(lambda, document, (meter, Mode::Patch), |value| value.to_value(meter))
     }
 
     /// Like [`Program::evaluate_within`], and also returns which texts of the value are times.
@@ -489,7 +528,8 @@ impl Program {
         if matches!(self.code(), Code::Document) {
             return meter.step().map(|()| Computed::Part(argument));
         }
-        eval::evaluate((self.code(), self.values()), argument, meter, |value| {
+        let how = (meter, meter.mode(Mode::Value));
+        eval::evaluate((self.code(), self.values()), argument, how, |value| {
             let mut noting = Noting::default();
             let value = value.to_noted_value(meter, &mut noting)?;
             Ok(Computed::New(value, noting.done()))
@@ -503,7 +543,7 @@ impl Program {
             return self.matches_within(document, meter);
         }
         meter.next_document();
-        eval::evaluate((self.code(), self.values()), argument, meter, |value| Ok(value.truthy()))
+        self.evaluated_truth(argument, meter)
     }
 
     /// Some of the top-level fields that the lambda reads.

@@ -23,7 +23,7 @@ pub struct QuerySpec {
     pub limit: Option<u64>,
     /// The lambda whose value is returned instead of each document.
     pub select: Option<Lambda>,
-    /// Whether the query fails when a lambda raises an exception.
+    /// Whether a missing field raises, as in Python, instead of being unknown.
     pub strict: bool,
     /// The values of names in all lambdas. Each must be used by one of them.
     pub parameters: Parameters,

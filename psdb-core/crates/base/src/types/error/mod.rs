@@ -158,13 +158,13 @@ pub enum Error {
         /// What would help, such as an index to create.
         advice: String,
     },
-    /// The lambda of a strict query raised an error on a document. Correct the lambda or the
-    /// document.
-    #[error("the lambda raised {raised} on document '{id}'")]
+    /// A lambda has raised an exception on a document. Correct the lambda or the document, or let
+    /// the request skip errors.
+    #[error("on document '{id}' the lambda raised {raised}")]
     LambdaRaised {
         /// The document.
         id: DocumentId,
-        /// What was raised, such as `KeyError: 'age'`.
+        /// The class of the exception, its message, and the cure.
         raised: String,
     },
     /// Some documents were changed before the rest failed. See the cause. The same call again

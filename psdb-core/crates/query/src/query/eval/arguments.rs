@@ -17,12 +17,24 @@ pub(super) struct Given<'a> {
 impl<'a> Context<'a> {
     /// Evaluates the arguments of a call.
     pub(super) fn given(&mut self, arguments: &'a Arguments, env: &Env<'a>) -> Eval<Given<'a>> {
-        let by_position = self.elements(&arguments.by_position, env)?;
+        let by_position = self.elements(&arguments.by_position, false, env)?;
         let mut by_name = Vec::with_capacity(arguments.by_name.len());
         for (name, code) in &arguments.by_name {
             by_name.push((&**name, self.eval(code, env)?));
         }
         Ok(Given { by_position, by_name })
+    }
+
+    /// Evaluates the arguments of `dict()`. Those by name are the values of a dict.
+    pub(super) fn given_entries(
+        &mut self,
+        arguments: &'a Arguments,
+        env: &Env<'a>,
+    ) -> Eval<Given<'a>> {
+        let by_position = self.elements(&arguments.by_position, false, env)?;
+        let entries = arguments.by_name.iter();
+        let by_name = entries.map(|(name, code)| Ok((&**name, self.member(code, env)?)));
+        Ok(Given { by_position, by_name: by_name.collect::<Eval<_>>()? })
     }
 }
 
@@ -219,7 +231,7 @@ pub(super) fn index_of(value: &Object<'_>) -> Eval<i64> {
         Some(integer) => Ok(super::number::index(&integer)),
         None => {
             let name = value.type_name();
-            Err(type_error(format!("'{name}' object cannot be interpreted as an integer")))
+            Err(value.type_error(format!("'{name}' object cannot be interpreted as an integer")))
         }
     }
 }

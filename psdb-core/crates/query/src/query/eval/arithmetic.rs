@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use super::datetime::calls::TIME_BYTES;
 use super::datetime::time::{self, delta_object, length_of};
-use super::exception::{Eval, refused, type_error};
+use super::exception::{Eval, refused};
 use super::object::compare::{set_contains, set_like};
 use super::object::integer::{Integer, from_big, work};
 use super::object::{Dict, Object, Type};
@@ -37,7 +37,7 @@ pub(super) fn unary<'a>(operator: Unary, value: &Object<'a>) -> Eval<Object<'a>>
     }
     let Some(integer) = Integer::of(value) else {
         let name = value.type_name();
-        return Err(type_error(format!("bad operand type for unary {symbol}: '{name}'")));
+        return Err(value.type_error(format!("bad operand type for unary {symbol}: '{name}'")));
     };
     match operator {
         Unary::Negative => from_big(-integer.big().into_owned()),
@@ -139,7 +139,7 @@ impl<'a> Context<'a> {
             Binary::Power => "** or pow()",
             _ => operator.symbol(),
         };
-        Err(type_error(format!(
+        Err(a.or_none(b).type_error(format!(
             "unsupported operand type(s) for {symbol}: '{}' and '{}'",
             a.type_name(),
             b.type_name()
@@ -160,9 +160,8 @@ impl<'a> Context<'a> {
                 Ok(if tuple { Object::tuple(items) } else { Object::list(items) })
             }
             _ => {
-                let a = a.type_name();
-                let b = b.type_name();
-                Err(type_error(format!("can only concatenate {a} (not \"{b}\") to {a}")))
+                let (own, other) = (a.type_name(), b.type_name());
+                Err(b.type_error(format!("can only concatenate {own} (not \"{other}\") to {own}")))
             }
         }
     }
@@ -171,7 +170,7 @@ impl<'a> Context<'a> {
         let Some(count) = Integer::of(count) else {
             let name = count.type_name();
             let message = format!("can't multiply sequence by non-int of type '{name}'");
-            return Err(type_error(message));
+            return Err(count.type_error(message));
         };
         let count = number::index(&count).max(0) as u64;
         if count == i64::MAX as u64 {

@@ -24,7 +24,7 @@ impl<'a> Context<'a> {
                     Some(length) => Ok(Object::Int(length)),
                     None => {
                         let name = argument.type_name();
-                        Err(type_error(format!("object of type '{name}' has no len()")))
+                        Err(argument.type_error(format!("object of type '{name}' has no len()")))
                     }
                 }
             }
@@ -45,23 +45,6 @@ impl<'a> Context<'a> {
             _ if builtin.name().starts_with("math.") => self.math(builtin, given),
             _ => self.time_function(builtin, given),
         }
-    }
-
-    /// `any` looks for a true element, `all` for a false one. If there is one, `wanted` is the
-    /// result.
-    fn quantify(&mut self, source: &Object<'a>, wanted: bool) -> Eval<Object<'a>> {
-        if let Object::Set(_) = source {
-            let items = self.collect_unordered(source)?;
-            let found = items.iter().any(|item| item.truthy() == wanted);
-            return Ok(Object::Bool(found == wanted));
-        }
-        let iterator = self.iterator(source)?;
-        while let Some(item) = self.next(&iterator)? {
-            if item.truthy() == wanted {
-                return Ok(Object::Bool(wanted));
-            }
-        }
-        Ok(Object::Bool(!wanted))
     }
 
     fn sum(&mut self, given: Given<'a>) -> Eval<Object<'a>> {
@@ -123,7 +106,7 @@ fn absolute<'a>(value: &Object<'a>) -> Eval<Object<'a>> {
         Some(integer) => from_big(integer.big().into_owned()),
         None => {
             let name = value.type_name();
-            Err(type_error(format!("bad operand type for abs(): '{name}'")))
+            Err(value.type_error(format!("bad operand type for abs(): '{name}'")))
         }
     }
 }
@@ -146,7 +129,7 @@ fn round(given: Given<'_>) -> Eval<Object<'_>> {
             Type::NoneType => "NoneType",
             kind => kind.name(),
         };
-        return Err(type_error(format!("type {name} doesn't define __round__ method")));
+        return Err(value.type_error(format!("type {name} doesn't define __round__ method")));
     };
     let digits = match digits {
         None => 0,

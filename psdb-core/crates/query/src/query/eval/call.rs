@@ -10,7 +10,10 @@ use super::{Context, Env};
 impl<'a> Context<'a> {
     pub(super) fn call_code(&mut self, call: &'a Call, env: &Env<'a>) -> Eval<Object<'a>> {
         let function = self.eval(&call.function, env)?;
-        let given = self.given(&call.arguments, env)?;
+        let given = match function {
+            Object::Type(Type::Dict) => self.given_entries(&call.arguments, env)?,
+            _ => self.given(&call.arguments, env)?,
+        };
         self.call_given(&function, given)
     }
 
@@ -60,7 +63,7 @@ impl<'a> Context<'a> {
                     )));
                 };
                 if receiver.kind() != *kind {
-                    return Err(type_error(format!(
+                    return Err(receiver.type_error(format!(
                         "descriptor '{}' for '{}' objects doesn't apply to a '{}' object",
                         method.name(),
                         kind.name(),
@@ -72,7 +75,7 @@ impl<'a> Context<'a> {
             }
             _ => {
                 let name = function.type_name();
-                Err(type_error(format!("'{name}' object is not callable")))
+                Err(function.type_error(format!("'{name}' object is not callable")))
             }
         };
 

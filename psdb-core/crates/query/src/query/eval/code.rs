@@ -73,8 +73,6 @@ pub(crate) enum Code {
     /// The condition, the value if it is true, and the value if it is false.
     Conditional(Box<[Code; 3]>),
     Lambda(Box<Lambda>),
-    /// Whether a condition is true or raises.
-    NotFalse(Box<Code>),
 }
 
 /// What constants are written in.
@@ -273,7 +271,6 @@ impl Code {
                 Code::Field(inner, _)
                 | Code::Attribute(inner, _)
                 | Code::Unary(_, inner)
-                | Code::NotFalse(inner)
                 | Code::Among { value: inner, .. } => pending.push(inner),
                 Code::Subscript(a, b) | Code::Binary(_, a, b) => pending.extend([&**a, b]),
                 Code::Slice(target, parts) => {

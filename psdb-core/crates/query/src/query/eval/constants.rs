@@ -16,6 +16,7 @@
 
 use super::code::Code;
 use super::exception::Eval;
+use super::logic::Mode;
 use super::meter::Meter;
 use super::object::compare::elements_equal;
 use super::object::{Object, hash::hash};
@@ -70,8 +71,8 @@ impl Table {
     fn new(values: &[Code]) -> Eval<Table> {
         let meter = Meter::default();
         let document = ObjectRef { body: &[0; 4] };
-        let objects =
-            values.iter().map(|code| evaluate((code, &[]), ValueRef::Object(document), &meter, Ok));
+        let (document, how) = (ValueRef::Object(document), (&meter, Mode::Python));
+        let objects = values.iter().map(|code| evaluate((code, &[]), document, how, Ok));
         let objects = objects.collect::<Eval<Vec<Object<'_>>>>()?;
 
         let mut hashes = Vec::with_capacity(objects.len());

@@ -94,7 +94,7 @@ impl<'a> Context<'a> {
         let decodes = encoding.is_some() || errors.is_some();
         match value {
             Some(Object::Str(_)) if decodes => Err(type_error("decoding str is not supported")),
-            Some(value) if decodes => Err(type_error(format!(
+            Some(value) if decodes => Err(value.type_error(format!(
                 "decoding to str: need a bytes-like object, {} found",
                 value.type_name()
             ))),
@@ -119,7 +119,7 @@ impl<'a> Context<'a> {
                 return Err(value_error("int() base must be >= 2 and <= 36, or 0"));
             }
             let Object::Str(text) = &value else {
-                return Err(type_error("int() can't convert non-string with explicit base"));
+                return Err(value.type_error("int() can't convert non-string with explicit base"));
             };
             return self.parse_int(text, base as u32);
         }
@@ -129,7 +129,7 @@ impl<'a> Context<'a> {
             Object::Float(value) => number::whole(*value),
             _ => match Integer::of(&value) {
                 Some(integer) => from_big(integer.big().into_owned()),
-                None => Err(type_error(format!(
+                None => Err(value.type_error(format!(
                     "int() argument must be a string, a bytes-like object or a real number, \
                      not '{}'",
                     value.type_name()
@@ -204,7 +204,7 @@ impl<'a> Context<'a> {
         }
         match number::to_float(&value) {
             Some(value) => value.map(Object::Float),
-            None => Err(type_error(format!(
+            None => Err(value.type_error(format!(
                 "float() argument must be a string or a real number, not '{}'",
                 value.type_name()
             ))),
@@ -278,7 +278,9 @@ impl<'a> Context<'a> {
         let mut sources = Vec::with_capacity(given.by_position.len());
         for source in &given.by_position {
             if self.is_not_iterable(source) {
-                return Err(type_error(format!("'{}' object is not iterable", source.type_name())));
+                return Err(
+                    source.type_error(format!("'{}' object is not iterable", source.type_name()))
+                );
             }
             sources.push(self.iterator(source)?);
         }

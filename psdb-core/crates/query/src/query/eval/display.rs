@@ -6,27 +6,31 @@
 use std::rc::Rc;
 
 use super::code::{Code, Comprehension, Element, Target};
-use super::exception::{Eval, type_error, value_error};
+use super::exception::{Eval, EvalError, value_error};
+use super::logic::Failure;
 use super::object::iterate::Generator;
 use super::object::{Dict, Frame, Iter, Object};
 use super::{Context, Env, not_iterable};
 use crate::query::syntax::ast::Made;
 
 impl<'a> Context<'a> {
-    /// The values of a display or of arguments. `*values` is replaced with its elements.
+    /// The values of arguments, or of what `is_display`. `*values` is replaced with its elements.
     pub(super) fn elements(
         &mut self,
         elements: &'a [Element],
+        is_display: bool,
         env: &Env<'a>,
     ) -> Eval<Vec<Object<'a>>> {
         self.meter.allocate(32 * elements.len() as u64)?;
         let mut values = Vec::with_capacity(elements.len());
         for element in elements {
-            let value = self.eval(&element.code, env)?;
             if element.spread {
+                let value = self.eval(&element.code, env)?;
                 self.spread(&value, &mut values)?;
+            } else if is_display {
+                values.push(self.member(&element.code, env)?);
             } else {
-                values.push(value);
+                values.push(self.eval(&element.code, env)?);
             }
         }
         Ok(values)
@@ -35,7 +39,7 @@ impl<'a> Context<'a> {
     fn spread(&mut self, value: &Object<'a>, values: &mut Vec<Object<'a>>) -> Eval<()> {
         if self.iterator(value).is_err() && self.is_not_iterable(value) {
             let message = format!("Value after * must be an iterable, not {}", value.type_name());
-            return Err(type_error(message));
+            return Err(value.type_error(message));
         }
         values.extend(self.collect(value)?);
         Ok(())
@@ -48,8 +52,8 @@ impl<'a> Context<'a> {
     ) -> Eval<Object<'a>> {
         let mut set = Dict::default();
         for element in elements {
-            let value = self.eval(&element.code, env)?;
             if element.spread {
+                let value = self.eval(&element.code, env)?;
                 if self.is_not_iterable(&value) {
                     return Err(not_iterable(&value));
                 }
@@ -57,7 +61,7 @@ impl<'a> Context<'a> {
                     set.add(value, self.meter)?;
                 }
             } else {
-                set.add(value, self.meter)?;
+                set.add(self.member(&element.code, env)?, self.meter)?;
             }
         }
         Ok(Object::Set(Rc::new(set)))
@@ -74,23 +78,20 @@ impl<'a> Context<'a> {
                 let more = self.eval(value, env)?;
                 if !matches!(more, Object::Dict(_) | Object::Fields(_)) {
                     let message = format!("'{}' object is not a mapping", more.type_name());
-                    return Err(type_error(message));
+                    return Err(more.type_error(message));
                 }
                 self.add_entries(&mut dict, &more)?;
                 continue;
             };
             let key = self.eval(key, env)?;
-            let value = self.eval(value, env)?;
+            let value = self.member(value, env)?;
             dict.insert(key, value, self.meter)?;
         }
         Ok(Object::Dict(Rc::new(dict)))
     }
 
-    pub(super) fn comprehension(
-        &mut self,
-        parts: &'a Comprehension,
-        env: &Env<'a>,
-    ) -> Eval<Object<'a>> {
+    /// Begins a comprehension.
+    pub(super) fn open(&mut self, parts: &'a Comprehension, env: &Env<'a>) -> Eval<Generator<'a>> {
         let source = self.eval(&parts.clauses[0].source, env)?;
         // The order of a set's elements does not matter if the result is a set.
         let source = match (&source, parts.made) {
@@ -100,8 +101,15 @@ impl<'a> Context<'a> {
         let first = self.iterator(&source)?;
 
         let frame = self.frame(env.clone(), parts.slots, parts.captured)?;
-        let mut run = Generator { code: parts, frame, open: vec![first] };
+        Ok(Generator { code: parts, frame, open: vec![first] })
+    }
 
+    pub(super) fn comprehension(
+        &mut self,
+        parts: &'a Comprehension,
+        env: &Env<'a>,
+    ) -> Eval<Object<'a>> {
+        let mut run = self.open(parts, env)?;
         match parts.made {
             Made::Generator => Ok(Object::iterator(Iter::Generator(run))),
             Made::List => {
@@ -123,9 +131,10 @@ impl<'a> Context<'a> {
             Made::Dict => {
                 let mut dict = Dict::default();
                 while self.advance(&mut run)? {
-                    let key = self.element(&run)?;
+                    let env = Some(Rc::clone(&run.frame));
+                    let key = self.eval(&parts.element, &env)?;
                     let value = match &parts.value {
-                        Some(value) => self.eval(value, &Some(Rc::clone(&run.frame)))?,
+                        Some(value) => self.member(value, &env)?,
                         None => Object::None,
                     };
                     dict.insert(key, value, self.meter)?;
@@ -137,12 +146,22 @@ impl<'a> Context<'a> {
 
     /// Evaluates the element for the present values of the variables.
     pub(super) fn element(&mut self, run: &Generator<'a>) -> Eval<Object<'a>> {
-        self.eval(&run.code.element, &Some(Rc::clone(&run.frame)))
+        self.member(&run.code.element, &Some(Rc::clone(&run.frame)))
     }
 
     /// Sets the variables to the next combination for which all conditions hold. Returns false if
     /// there is none left.
     pub(super) fn advance(&mut self, run: &mut Generator<'a>) -> Eval<bool> {
+        self.advance_despite(run, None)
+    }
+
+    /// As [`Context::advance`]. With `raised`, the conditions of the last clause also hold if they
+    /// raise, and it gets their exception.
+    pub(super) fn advance_despite(
+        &mut self,
+        run: &mut Generator<'a>,
+        mut raised: Option<&mut Option<Failure<'a>>>,
+    ) -> Eval<bool> {
         let clauses = &run.code.clauses;
         let env = Some(Rc::clone(&run.frame));
 
@@ -155,15 +174,16 @@ impl<'a> Context<'a> {
             };
 
             self.bind(&clause.target, item, &run.frame)?;
-            let mut holds = true;
-            for condition in &clause.conditions {
-                if !self.eval(condition, &env)?.truthy() {
-                    holds = false;
-                    break;
+            let is_last = run.open.len() == clauses.len();
+            if !clause.conditions.is_empty() {
+                match (self.passes(&clause.conditions, &env), &mut raised) {
+                    (Ok(true), _) => {}
+                    (Ok(false), _) => continue,
+                    (Err(EvalError::Raised(it)), Some(raised)) if is_last && !self.is_final => {
+                        **raised = Some(self.caught(it));
+                    }
+                    (Err(error), _) => return Err(error),
                 }
-            }
-            if !holds {
-                continue;
             }
 
             // Open the next inner clause. After the last one the combination is complete.
@@ -185,7 +205,7 @@ impl<'a> Context<'a> {
         };
         if self.is_not_iterable(&value) {
             let message = format!("cannot unpack non-iterable {} object", value.type_name());
-            return Err(type_error(message));
+            return Err(value.type_error(message));
         }
 
         // One value too many is enough to know that there are too many.

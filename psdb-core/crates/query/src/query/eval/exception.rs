@@ -1,12 +1,13 @@
-//! Why an evaluation ends without a value: a Python exception, or a limit of PSDB.
+//! Why an evaluation ends without a value: an unknown value, a Python exception, or a limit.
 //!
-//! An exception concerns one document, which then does not match. A limit ends the whole query, and
-//! so does an operation that PSDB refuses, for example because Python does not define its result.
+//! An exception concerns one document, which a query may skip. A limit ends the whole query, and so
+//! does an operation that PSDB refuses, for example because Python does not define its result.
 //!
 //! **See also:** [`crate::Error::InvalidQuery`] for errors in the text of a lambda.
 
+use super::object::Object;
 use crate::query::limits::MESSAGE_BYTES;
-use crate::types::PyError;
+use crate::types::{Error, PyError};
 
 /// Why the evaluation of a lambda on a document ended without a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,44 @@ pub enum EvalError {
     Limit(String),
     /// The query was cancelled.
     Cancelled,
+    /// A field is missing, or an operand is `None`. Python would raise this exception. It never
+    /// leaves an evaluation.
+    Unknown(PyError),
+}
+
+impl EvalError {
+    /// The same exception as the cause of an unknown value.
+    pub(crate) fn into_unknown(self) -> EvalError {
+        if let EvalError::Raised(cause) = self { EvalError::Unknown(cause) } else { self }
+    }
+
+    /// The error of the request, if a lambda has failed on the document with this id.
+    pub fn on_document(self, id: &str) -> Error {
+        match self {
+            EvalError::Raised(raised) | EvalError::Unknown(raised) => {
+                Error::LambdaRaised { id: id.into(), raised: raised.to_string() }
+            }
+            EvalError::Limit(limit) => Error::QueryLimit { limit },
+            EvalError::Cancelled => Error::Cancelled,
+        }
+    }
+}
+
+impl Object<'_> {
+    /// An exception that this operand has caused. That of `None` is an unknown value.
+    pub(crate) fn caused(&self, error: EvalError) -> EvalError {
+        if let Object::None = self { error.into_unknown() } else { error }
+    }
+
+    /// The error for an operand of this type.
+    pub(crate) fn type_error(&self, message: impl Into<String>) -> EvalError {
+        self.caused(type_error(message))
+    }
+
+    /// Of two operands, one that is `None` if there is one.
+    pub(crate) fn or_none<'o>(&'o self, other: &'o Self) -> &'o Self {
+        if let Object::None = other { other } else { self }
+    }
 }
 
 /// The result of an evaluation, or of a step of it.

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::exception::{Eval, type_error, value_error};
+use super::exception::{Eval, EvalError, value_error};
 use super::object::compare::{PAIR_BYTES, view_items};
 use super::object::repr::unordered;
 use super::object::{Iter, Object, Type};
@@ -137,7 +137,11 @@ impl<'a> Context<'a> {
         self.depth -= 1;
 
         // An exception ends a generator. Other iterators continue after an exception.
-        let ended = matches!(next, Ok(None)) || next.is_err() && iter.kind() == Type::Generator;
+        let ended = match &next {
+            Ok(next) => next.is_none(),
+            Err(EvalError::Unknown(_)) if self.has_unknown() => false,
+            Err(_) => iter.kind() == Type::Generator,
+        };
         if ended {
             let done = Iter::Done(iter.kind());
             let rest = std::mem::replace(&mut *iter, done);
@@ -162,10 +166,7 @@ impl<'a> Context<'a> {
                 while let Some(item) = self.next(source)? {
                     let kept = match &*function {
                         Object::None => item.truthy(),
-                        function => {
-                            let function = function.clone();
-                            self.call(&function, vec![item.clone()])?.truthy()
-                        }
+                        function => self.keeps(function, &item)?,
                     };
                     if kept {
                         return Ok(Some(item));
@@ -232,7 +233,7 @@ impl<'a> Context<'a> {
             }
             _ => {
                 let name = object.type_name();
-                return Err(type_error(format!("'{name}' object is not reversible")));
+                return Err(object.type_error(format!("'{name}' object is not reversible")));
             }
         };
         let items = self.collect(object)?;
@@ -242,7 +243,7 @@ impl<'a> Context<'a> {
 }
 
 /// The error of `zip(..., strict=True)` when argument `at`, from 0, has another length.
-fn unequal_lengths(at: usize, how: &str) -> super::EvalError {
+fn unequal_lengths(at: usize, how: &str) -> EvalError {
     let others = if at == 1 { "argument 1".to_owned() } else { format!("arguments 1-{at}") };
     value_error(format!("zip() argument {} is {how} than {others}", at + 1))
 }

@@ -156,7 +156,7 @@ impl<'a> Context<'a> {
 
 fn real(value: &Object<'_>) -> Eval<f64> {
     to_float(value).unwrap_or_else(|| {
-        Err(type_error(format!("must be real number, not {}", value.type_name())))
+        Err(value.type_error(format!("must be real number, not {}", value.type_name())))
     })
 }
 
@@ -214,7 +214,7 @@ fn rounded<'a>(function: Builtin, value: &Object<'a>) -> Eval<Object<'a>> {
         (Builtin::Floor, _) => whole(real(value)?.floor()),
         (Builtin::Ceil, _) => whole(real(value)?.ceil()),
         _ => whole(real(value).map_err(|_| {
-            type_error(format!("type {} doesn't define __trunc__ method", value.type_name()))
+            value.type_error(format!("type {} doesn't define __trunc__ method", value.type_name()))
         })?),
     }
 }

@@ -12,17 +12,19 @@
 //! Invariant: an operation whose time or memory grows with the data charges the meter before it
 //! begins.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::exception::{Eval, EvalError};
+use super::logic::Mode;
 use crate::env::Cores;
 use crate::query::limits::{
     BRIEF_DOCUMENTS, CANCEL_EVERY, COUNTED_ENTRIES, DOCUMENT_FUEL, MEMORY_BYTES, QUERY_FUEL,
     SWEPT_BYTES,
 };
-use crate::types::Error;
+use crate::query::search::lengths::VectorLengths;
+use crate::types::{DocumentId, Error};
 
 /// The longest part of a text that is read between two charges, in bytes.
 const MAX_CHUNK_BYTES: usize = 16 << 10;
@@ -49,11 +51,19 @@ pub struct Meter {
     cores: Cores,
     /// Whether times can only be compared and read, as in the indexes of levels below 4.
     has_earlier_times: bool,
+    /// Whether lambdas are evaluated as in Python, where nothing is unknown.
+    is_strict: bool,
+    /// Whether a document on which a lambda raises is skipped, instead of ending the request.
+    skips_errors: bool,
+    /// The documents whose exceptions do not count, in order.
+    excused: Option<Arc<[DocumentId]>>,
     /// Whether a filter skips a document that exceeds a limit. It does not after the query itself
     /// has reached one, or was cancelled.
     skips_costly: Cell<bool>,
-    /// Set by the `KeyError` for a field that the lambda names and the document lacks.
+    /// Set when a lambda reads a field that the document lacks.
     pub(crate) has_missed_field: Cell<bool>,
+    /// Those of the source, from its plan on.
+    pub(in crate::query) vector_lengths: OnceCell<VectorLengths>,
 }
 
 impl Default for Meter {
@@ -76,8 +86,12 @@ impl Meter {
             cancelled,
             cores: Cores::ONE,
             has_earlier_times: false,
+            is_strict: false,
+            skips_errors: false,
+            excused: None,
             skips_costly: Cell::new(false),
             has_missed_field: Cell::new(false),
+            vector_lengths: OnceCell::new(),
         }
     }
 
@@ -87,11 +101,52 @@ impl Meter {
         Meter { cores, ..self }
     }
 
+    /// Says whether lambdas are evaluated as in Python, where nothing is unknown.
+    #[must_use]
+    pub fn strict(self, is_strict: bool) -> Meter {
+        Meter { is_strict, ..self }
+    }
+
+    /// How a lambda is evaluated that has the mode `usual` unless it is strict.
+    #[inline]
+    pub(crate) fn mode(&self, usual: Mode) -> Mode {
+        if self.is_strict { Mode::Python } else { usual }
+    }
+
+    /// Says whether a document on which a lambda raises is skipped, instead of ending the request.
+    #[must_use]
+    pub fn skipping_errors(self, skips_errors: bool) -> Meter {
+        Meter { skips_errors, ..self }
+    }
+
+    /// Leaves out the documents with these ascending ids in silence, if a lambda raises on them.
+    #[must_use]
+    pub fn excusing(self, excused: Option<Arc<[DocumentId]>>) -> Meter {
+        Meter { excused, ..self }
+    }
+
+    pub(crate) fn excuses(&self, id: &str) -> bool {
+        self.excused
+            .as_ref()
+            .is_some_and(|all| all.binary_search_by(|it| it.as_str().cmp(id)).is_ok())
+    }
+
+    /// See [`Meter::skipping_errors`].
+    pub fn skips_errors(&self) -> bool {
+        self.skips_errors
+    }
+
     /// Says whether a document on which a filter exceeds a limit is skipped, as after an exception.
     #[must_use]
     pub fn skipping_costly(self, skips: bool) -> Meter {
         self.skips_costly.set(skips);
         self
+    }
+
+    /// For the filter of a feed, which goes on behind each change. Its reader raises.
+    #[must_use]
+    pub fn of_feed(self, is_strict: bool) -> Meter {
+        self.strict(is_strict).skipping_errors(true).skipping_costly(true)
     }
 
     pub(crate) fn skips_costly(&self) -> bool {
@@ -123,9 +178,13 @@ impl Meter {
         let (cancelled, fuel, steps) =
             (self.cancelled.clone(), self.document_fuel, self.query_steps.get());
         let skips = self.skips_costly();
+        let Meter { is_strict, skips_errors, .. } = *self;
+        let (lengths, excused) = (self.vector_lengths.get().cloned(), self.excused.clone());
         move || {
-            let meter =
-                Meter::new(cancelled.clone()).with_document_fuel(fuel).skipping_costly(skips);
+            let vector_lengths = lengths.clone().map_or_default(OnceCell::from);
+            let meter = Meter::new(cancelled.clone()).excusing(excused.clone());
+            let meter = Meter { is_strict, skips_errors, vector_lengths, ..meter };
+            let meter = meter.with_document_fuel(fuel).skipping_costly(skips);
             meter.query_steps.set(steps);
             meter
         }
@@ -327,11 +386,7 @@ fn out_of_steps() -> EvalError {
 
 /// The error of a query that was ended between two documents.
 fn ended(error: EvalError) -> Error {
-    match error {
-        EvalError::Limit(limit) => Error::QueryLimit { limit },
-        EvalError::Cancelled => Error::Cancelled,
-        EvalError::Raised(raised) => Error::QueryLimit { limit: raised.to_string() },
-    }
+    error.on_document("")
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Compiles lambdas and evaluates them on documents.
 //!
 //! - `compiler`: from the parsed lambda to `code`, the tree that is evaluated.
-//! - here: evaluating logic, comparisons and conditions.
+//! - here: the walk through that tree, and comparisons. `logic`: conditions and unknown values.
 //! - `object`: the values that a lambda computes with. `datetime`, `times`: points in time.
 //! - `arithmetic`: operators on all types. `number`: operators on numbers.
 //! - `subscript`: fields, indexes, slices, `in`, attributes.
@@ -13,6 +13,7 @@
 //! - `math`, `search`: the modules of these names. `format`: f-strings, `str.format`, rounding.
 //! - `constants`: lookups among constants. `shortcut`: common predicates that need no evaluation.
 //! - `meter`: the limits of steps and memory. `exception`: why an evaluation has no value.
+//! - `explanation`: the field and the cure in the message of an exception.
 //!
 //! The meter counts every step, and the context counts how deep evaluation nests. So no lambda runs
 //! without end or exhausts the stack.
@@ -32,8 +33,10 @@ mod construct;
 pub(super) mod datetime;
 mod display;
 pub(super) mod exception;
+pub(super) mod explanation;
 mod format;
 mod iterate;
+pub(super) mod logic;
 mod math;
 pub(super) mod meter;
 mod methods;
@@ -58,6 +61,7 @@ use crate::types::Value;
 use code::{Choice, Code, Container, Lambda, Otherwise};
 use constants::Constants;
 use exception::{Eval, EvalError, raised, refused};
+use logic::{Failure, Logic, Mode};
 use meter::Meter;
 use object::compare::{equal, ordered};
 use object::{Frame, Function, Object, Text};
@@ -79,18 +83,87 @@ pub(super) struct Context<'a> {
     captured: Vec<Weak<Frame<'a>>>,
     /// The tuples that `isocalendar()` has returned. Unlike others, they have attributes.
     weeks: Vec<Rc<Vec<Object<'a>>>>,
+    logic: Logic,
+    /// The innermost expression that the present error has left.
+    failed: Option<&'a Code>,
+    /// Whether the message of the present exception has its cure already.
+    is_explained: bool,
+    /// Whether the lambda has raised on purpose, with `{}["why"]`. No other part overrules that.
+    is_final: bool,
+    /// Why a test of the present condition was unknown, if one was.
+    unknown: Option<Failure<'a>>,
 }
 
-/// Evaluates `code` on `document` and returns what `take` makes of the value.
+/// The code of a lambda, and the values of its parameters.
+pub(super) type Bound<'a> = (&'a Code, &'a [Value]);
+
+/// Evaluates a lambda on `document` and returns what `take` makes of the value.
 pub(super) fn evaluate<'a, T>(
-    (code, values): (&'a Code, &'a [Value]),
+    lambda: Bound<'a>,
     document: ValueRef<'a>,
-    meter: &'a Meter,
+    (meter, mode): (&'a Meter, Mode),
     take: impl FnOnce(Object<'a>) -> Eval<T>,
 ) -> Eval<T> {
-    let (captured, weeks) = (Vec::new(), Vec::new());
-    let mut context = Context { document, values, meter, depth: 0, captured, weeks };
-    let value = context.eval(code, &None).and_then(take);
+    run(lambda, document, (meter, Logic::of(mode)), |it| it.member(lambda.0, &None).and_then(take))
+}
+
+/// Whether a filter passes `document`.
+pub(super) fn passes<'a>(
+    lambda: Bound<'a>,
+    document: ValueRef<'a>,
+    meter: &'a Meter,
+) -> Eval<bool> {
+    match meter.mode(Mode::Filter) {
+        Mode::Filter => run(lambda, document, (meter, Logic::of(Mode::Filter)), |it| {
+            it.is(lambda.0, true, &None)
+        }),
+        mode => evaluate(lambda, document, (meter, mode), |value| Ok(value.truthy())),
+    }
+}
+
+/// As [`evaluate`], for an index. Returns `None` if the lambda raises, or if a filter may raise
+/// because it has another value with `None` for a missing field.
+pub(super) fn indexed<'a, T: PartialEq>(
+    lambda: Bound<'a>,
+    document: ValueRef<'a>,
+    meter: &'a Meter,
+    take: impl Fn(Object<'a>) -> Eval<T>,
+) -> Option<T> {
+    let value = evaluate(lambda, document, (meter, Mode::Value), &take).ok()?;
+    if !meter.has_missed_field.get() {
+        return Some(value);
+    }
+
+    let mut logic = Logic::of(Mode::Value);
+    logic.missing_is_none = true;
+    match run(lambda, document, (meter, logic), |it| it.member(lambda.0, &None).and_then(take)) {
+        Ok(other) => (other == value).then_some(value),
+        Err(EvalError::Raised(_)) => Some(value),
+        Err(_) => None,
+    }
+}
+
+#[inline]
+fn run<'a, T>(
+    (code, values): Bound<'a>,
+    document: ValueRef<'a>,
+    (meter, logic): (&'a Meter, Logic),
+    work: impl FnOnce(&mut Context<'a>) -> Eval<T>,
+) -> Eval<T> {
+    let mut context = Context {
+        document,
+        values,
+        meter,
+        depth: 0,
+        captured: Vec::new(),
+        weeks: Vec::new(),
+        logic,
+        failed: None,
+        is_explained: false,
+        is_final: false,
+        unknown: None,
+    };
+    let value = work(&mut context).map_err(|error| context.explained(error, code));
     for frame in context.captured {
         if let Some(frame) = frame.upgrade() {
             let slots = std::mem::take(&mut *frame.slots.borrow_mut());
@@ -120,7 +193,7 @@ pub(super) fn constant(code: &Code) -> Option<Code> {
             _ => None,
         })
     };
-    evaluate((code, &[]), document, &meter, scalar).ok().flatten()
+    evaluate((code, &[]), document, (&meter, Mode::Python), scalar).ok().flatten()
 }
 
 impl<'a> Context<'a> {
@@ -153,23 +226,44 @@ impl<'a> Context<'a> {
         self.depth += 1;
         let value = self.compound(code, env);
         self.depth -= 1;
+        if value.is_err() && self.failed.is_none() {
+            self.failed = Some(code);
+        }
         value
+    }
+
+    /// The error with which the evaluation of the lambda `whole` ends.
+    #[cold]
+    fn explained(&self, error: EvalError, whole: &Code) -> EvalError {
+        let (failed, lambda) = (self.failed.unwrap_or(whole), (whole, self.document));
+        let is_plain = !self.has_unknown() || self.is_explained || self.is_final;
+        EvalError::Raised(match error {
+            EvalError::Raised(raised) | EvalError::Unknown(raised) if is_plain => raised,
+            EvalError::Raised(raised) => explanation::of_raised(&raised, failed, lambda),
+            EvalError::Unknown(cause) => explanation::of_unknown(&cause, failed, lambda),
+            limit => return limit,
+        })
     }
 
     fn compound(&mut self, code: &'a Code, env: &Env<'a>) -> Eval<Object<'a>> {
         match code {
-            Code::Field(target, name) => {
-                let target = self.eval(target, env)?;
+            Code::Field(owner, name) => {
+                let target = self.eval(owner, env)?;
                 if let Object::Fields(fields) = &target
                     && let Some(value) = fields.get_near(&name.name, &name.place)
                 {
                     return Ok(Object::of(value));
                 }
+                if let Code::Dict(entries) = &**owner {
+                    // A table that is written in the lambda has no missing fields.
+                    self.is_final |= entries.is_empty();
+                    return self.subscript(&target, &Object::Str(Text::Borrowed(&name.name)));
+                }
                 self.field(&target, &name.name)
             }
             Code::Compare(first, rest) => self.compare(first, rest, env),
-            Code::And(operands) => self.and(operands, env),
-            Code::Or(operands) => self.or(operands, env),
+            Code::And(operands) => self.chosen_operand((code, operands), false, env),
+            Code::Or(operands) => self.chosen_operand((code, operands), true, env),
             Code::Get(parts) => self.get(parts, env),
             Code::Among { value, constants, container, negated } => {
                 let value = self.eval(value, env)?;
@@ -185,11 +279,7 @@ impl<'a> Context<'a> {
                 let right = self.eval(right, env)?;
                 self.binary(*operator, &left, &right)
             }
-            Code::Conditional(parts) => {
-                let [condition, then, otherwise] = &**parts;
-                let chosen = if self.eval(condition, env)?.truthy() { then } else { otherwise };
-                self.eval(chosen, env)
-            }
+            Code::Conditional(parts) => self.conditional(parts, env),
             Code::Attribute(target, name) => {
                 let target = self.eval(target, env)?;
                 self.attribute(&target, name)
@@ -200,53 +290,20 @@ impl<'a> Context<'a> {
                 self.subscript(&target, &index)
             }
             Code::Slice(target, parts) => self.slice(target, parts, env),
+            Code::Call(_) if self.has_unknown() && logic::is_quantified(code) => {
+                self.truth_value(code, env)
+            }
             Code::Call(call) => self.call_code(call, env),
             Code::MethodCall(call) => self.method_call(call, env),
             Code::Search(call) => self.search_call(call, env),
             Code::FString(parts) => self.fstring(parts, env),
-            Code::List(items) => Ok(Object::list(self.elements(items, env)?)),
-            Code::Tuple(items) => Ok(Object::tuple(self.elements(items, env)?)),
+            Code::List(items) => Ok(Object::list(self.elements(items, true, env)?)),
+            Code::Tuple(items) => Ok(Object::tuple(self.elements(items, true, env)?)),
             Code::Set(items) => self.set_display(items, env),
             Code::Dict(entries) => self.dict_display(entries, env),
             Code::Comprehension(parts) => self.comprehension(parts, env),
-            Code::NotFalse(condition) => self.not_false(condition, env),
             _ => Ok(Object::None),
         }
-    }
-
-    #[inline(never)]
-    fn not_false(&mut self, condition: &'a Code, env: &Env<'a>) -> Eval<Object<'a>> {
-        let depth = self.depth;
-        let value = self.eval(condition, env);
-        // An exception can leave a call before it has counted down.
-        self.depth = depth;
-        match value {
-            Ok(value) => Ok(Object::Bool(value.truthy())),
-            Err(EvalError::Raised(_)) => Ok(Object::Bool(true)),
-            Err(limit) => Err(limit),
-        }
-    }
-
-    fn and(&mut self, operands: &'a [Code], env: &Env<'a>) -> Eval<Object<'a>> {
-        let mut value = Object::Bool(true);
-        for operand in operands {
-            value = self.eval(operand, env)?;
-            if !value.truthy() {
-                break;
-            }
-        }
-        Ok(value)
-    }
-
-    fn or(&mut self, operands: &'a [Code], env: &Env<'a>) -> Eval<Object<'a>> {
-        let mut value = Object::Bool(false);
-        for operand in operands {
-            value = self.eval(operand, env)?;
-            if value.truthy() {
-                break;
-            }
-        }
-        Ok(value)
     }
 
     fn compare(
@@ -370,5 +427,5 @@ fn identical(a: &Object<'_>, b: &Object<'_>) -> bool {
 
 /// The error for an object that cannot be iterated over.
 fn not_iterable(object: &Object<'_>) -> EvalError {
-    exception::type_error(format!("'{}' object is not iterable", object.type_name()))
+    object.type_error(format!("'{}' object is not iterable", object.type_name()))
 }

@@ -12,7 +12,7 @@ use regex::{Regex, RegexBuilder};
 
 use super::Context;
 use super::arguments::{Given, index_of};
-use super::exception::{Eval, EvalError, raised, refused, type_error};
+use super::exception::{Eval, EvalError, raised, refused};
 use super::meter::Meter;
 use super::object::integer::Integer;
 use super::object::{Builtin, Method, Object, RegexMatch, Text};
@@ -69,11 +69,14 @@ impl<'a> Context<'a> {
             (Some(Object::Str(pattern)), Some(Object::Str(text))) => (pattern, text),
             (Some(Object::Str(_)), Some(other)) => {
                 let kind = other.type_name();
-                return Err(type_error(format!(
-                    "expected string or bytes-like object, got '{kind}'"
-                )));
+                return Err(
+                    other.type_error(format!("expected string or bytes-like object, got '{kind}'"))
+                );
             }
-            _ => return Err(type_error("first argument must be string or compiled pattern")),
+            (other, _) => {
+                let message = "first argument must be string or compiled pattern";
+                return Err(other.unwrap_or(Object::None).type_error(message));
+            }
         };
 
         self.meter.charge(pattern.len() as u64 / 4)?;
@@ -132,7 +135,9 @@ impl<'a> Context<'a> {
             Object::Function(_) | Object::Builtin(_) | Object::Type(_) | Object::Method(_) => None,
             other => {
                 let kind = other.type_name();
-                return Err(type_error(format!("re.sub() needs a text or a function, not {kind}")));
+                return Err(
+                    other.type_error(format!("re.sub() needs a text or a function, not {kind}"))
+                );
             }
         };
 
@@ -157,7 +162,9 @@ impl<'a> Context<'a> {
                     Object::None => {}
                     other => {
                         let kind = other.type_name();
-                        return Err(type_error(format!("expected str instance, {kind} found")));
+                        return Err(
+                            other.type_error(format!("expected str instance, {kind} found"))
+                        );
                     }
                 }
             }

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::code::Code;
-use super::exception::{Eval, refused, type_error, value_error};
+use super::exception::{Eval, EvalError, refused, type_error, value_error};
 use super::object::Object;
 use super::{Context, Env};
 use crate::query::search::analysis::{self, Analyzer};
@@ -65,6 +65,11 @@ impl SearchCall {
         matches!(self.function, Function::Similarity { candidates: Some(_), .. })
     }
 
+    /// Whether its value is a score or a distance.
+    pub(crate) fn ranks(&self) -> bool {
+        matches!(self.function, Function::Score(_) | Function::Similarity { .. })
+    }
+
     /// Its second argument, if that is computed for each document.
     pub(crate) fn computed(&self) -> Option<&Code> {
         match &self.function {
@@ -87,7 +92,7 @@ impl Score {
 impl<'a> Context<'a> {
     #[inline(never)]
     pub(super) fn search_call(&mut self, call: &'a SearchCall, env: &Env<'a>) -> Eval<Object<'a>> {
-        let (subject, meter) = (self.eval(&call.subject, env)?, self.meter);
+        let (subject, meter) = (self.searched(&call.subject, env)?, self.meter);
         match &call.function {
             Function::Words(language) => self.terms(&subject, *language),
             Function::Matches(words) => {
@@ -108,7 +113,14 @@ impl<'a> Context<'a> {
                     Vector::Constant(vector) => Cow::Borrowed(vector),
                     Vector::Computed(code) => Cow::Owned(elements(&self.eval(code, env)?, meter)?),
                 };
-                metric.of(&elements(&subject, meter)?, &other).map(Object::Float)
+                let own = elements(&subject, meter)?;
+                let is_unfit = own.len() != other.len()
+                    && meter
+                        .vector_lengths
+                        .get()
+                        .is_some_and(|it| it.has(&call.subject, other.len()));
+                let value = metric.of(&own, &other).map(Object::Float);
+                if is_unfit { value.map_err(EvalError::into_unknown) } else { value }
             }
         }
     }
@@ -121,7 +133,9 @@ impl<'a> Context<'a> {
         let text = match self.eval(code, env)? {
             Object::Str(text) => text,
             other => {
-                return Err(type_error(format!("words must be str, not {}", other.type_name())));
+                return Err(
+                    other.type_error(format!("words must be str, not {}", other.type_name()))
+                );
             }
         };
         self.meter.charge(text.len() as u64)?;

@@ -2,9 +2,9 @@
 //!
 //! Most filters are `d["role"] == "Dev"` or `d["name"].endswith("son")`, or several of them joined
 //! by `and`. If a field has the type of its constant or parameter, one machine comparison has the
-//! same result as Python. In all other cases (a missing field, another type, an integer and a
-//! float) the evaluation decides. It knows which comparisons raise an exception and which values
-//! are equal.
+//! same result as Python. A missing field passes none of them but `!=`. In all other cases
+//! (another type, an integer and a float) the evaluation decides. It knows which comparisons raise
+//! an exception and which values are equal.
 //!
 //! `datetime.fromisoformat(d["at"]) > time` has one too, if it stands among few tests. Among many,
 //! a rule would then pass a limit of steps at which an earlier release stops.
@@ -18,6 +18,7 @@ use std::cmp::Ordering;
 
 use super::code::{Code, Element, FieldName, Key};
 use super::datetime::DateTime;
+use super::logic::Mode;
 use super::object::Method;
 use crate::codec::document::are_equal;
 use crate::codec::{ObjectRef, ValueRef};
@@ -39,6 +40,8 @@ struct Test {
     path: Box<[FieldName]>,
     relation: Relation,
     operand: Operand,
+    /// Whether it reads a field of the document itself, without a default.
+    is_required: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,10 +77,20 @@ impl Shortcut {
 
     /// Whether `document` matches. Returns `None` if the evaluation must decide.
     #[inline]
-    pub(crate) fn matches(&self, document: ObjectRef<'_>, values: &[Value]) -> Option<bool> {
+    pub(crate) fn matches(
+        &self,
+        document: ObjectRef<'_>,
+        values: &[Value],
+        mode: Mode,
+    ) -> Option<bool> {
         for test in &self.0 {
-            if !test.holds(document, values)? {
-                return Some(false);
+            match test.holds(document, values) {
+                Some(true) => {}
+                Some(false) => return Some(false),
+                None => {
+                    return (mode == Mode::Filter && test.misses(document, values))
+                        .then_some(false);
+                }
             }
         }
         Some(true)
@@ -108,7 +121,7 @@ impl Test {
         if let (Some((text, false)), Some((time, false))) =
             (time_read_by(field), constant_time(operand))
         {
-            return Some(Test { path: path(text)?, relation, operand: Operand::Time(time) });
+            return Test::new(text, relation, Operand::Time(time));
         }
         let operand = match operand {
             Code::Str(text) => Operand::Constant(Value::from(&**text)),
@@ -117,7 +130,20 @@ impl Test {
             Code::Parameter(slot) => Operand::Parameter(*slot),
             _ => return None,
         };
-        Some(Test { path: path(field)?, relation, operand })
+        Test::new(field, relation, operand)
+    }
+
+    fn new(field: &Code, relation: Relation, operand: Operand) -> Option<Test> {
+        let is_required = matches!(field, Code::Field(owner, _) if **owner == Code::Document);
+        Some(Test { path: path(field)?, relation, operand, is_required })
+    }
+
+    /// Whether the field is missing, and `None` would not pass either.
+    #[inline(never)]
+    fn misses(&self, document: ObjectRef<'_>, values: &[Value]) -> bool {
+        let passes_none = matches!(self.relation, Relation::Compares(Comparator::NotEqual))
+            || matches!(self.operand, Operand::Parameter(slot) if values[slot] == Value::Null);
+        self.is_required && !passes_none && value_at(document, &self.path).is_none()
     }
 
     #[inline]
@@ -235,7 +261,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use crate::codec::EncodedDocument;
+    use crate::codec::{EncodedDocument, ValueRef};
     use crate::query::{Meter, Program};
     use crate::types::Limits;
 
@@ -347,7 +373,7 @@ mod tests {
                 let document =
                     EncodedDocument::from_json(text.as_bytes(), &Limits::DEFAULT).unwrap();
                 let short = program.matches(&document);
-                let long = program.evaluated_truth(&document, &Meter::default());
+                let long = program.evaluated_truth(ValueRef::Object(document.root()), &Meter::default());
                 prop_assert_eq!(short, long, "{} on {}", lambda, text);
             }
         }

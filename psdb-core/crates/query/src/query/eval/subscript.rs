@@ -33,21 +33,27 @@ impl<'a> Context<'a> {
     /// `target["name"]`.
     #[inline]
     pub(super) fn field(&mut self, target: &Object<'a>, name: &'a str) -> Eval<Object<'a>> {
-        if let Object::Fields(fields) = target {
-            return match fields.get(name) {
-                Some(value) => Ok(Object::of(value)),
-                None => {
-                    self.meter.has_missed_field.set(true);
-                    Err(self.key_error(&Object::Str(Text::Borrowed(name))))
-                }
-            };
+        let key = Object::Str(Text::Borrowed(name));
+        let found = match target {
+            Object::Fields(fields) => fields.get(name).map(Object::of),
+            Object::Dict(_) => lookup(target, &key, self.meter)?,
+            _ => return self.subscript(target, &key),
+        };
+        found.map_or_else(|| self.missing(&key), Ok)
+    }
+
+    /// The value of a field that is missing.
+    fn missing(&self, name: &Object<'a>) -> Eval<Object<'a>> {
+        self.meter.has_missed_field.set(true);
+        if self.logic.missing_is_none {
+            return Ok(Object::None);
         }
-        self.subscript(target, &Object::Str(Text::Borrowed(name)))
+        Err(self.key_error(name).into_unknown())
     }
 
     pub(super) fn key_error(&self, key: &Object<'a>) -> EvalError {
         match repr::repr(key, self.meter) {
-            Ok(key) => raised("KeyError", key),
+            Ok(text) => key.caused(raised("KeyError", text)),
             Err(limit) => limit,
         }
     }
@@ -59,8 +65,11 @@ impl<'a> Context<'a> {
     ) -> Eval<Object<'a>> {
         let name = match target {
             Object::Fields(_) | Object::Dict(_) => {
-                let found = lookup(target, index, self.meter)?;
-                return found.ok_or_else(|| self.key_error(index));
+                return match (lookup(target, index, self.meter)?, target, index) {
+                    (Some(found), ..) => Ok(found),
+                    (None, Object::Fields(_), Object::Str(_)) => self.missing(index),
+                    (None, ..) => Err(self.key_error(index)),
+                };
             }
             Object::List(_) | Object::Array(_) => "list",
             Object::Tuple(_) => "tuple",
@@ -75,13 +84,13 @@ impl<'a> Context<'a> {
             Object::Match(_) => return self.group(target, index),
             _ => {
                 let name = target.type_name();
-                return Err(type_error(format!("'{name}' object is not subscriptable")));
+                return Err(target.type_error(format!("'{name}' object is not subscriptable")));
             }
         };
 
         let Some(integer) = Integer::of(index) else {
             let found = index.type_name();
-            return Err(type_error(match name {
+            return Err(index.type_error(match name {
                 "string" => format!("string indices must be integers, not '{found}'"),
                 _ => format!("{name} indices must be integers or slices, not {found}"),
             }));
@@ -154,7 +163,7 @@ impl<'a> Context<'a> {
             Object::Type(_) | Object::Match(_) => self.subscript(&target, &Object::None),
             _ => {
                 let name = target.type_name();
-                Err(type_error(format!("'{name}' object is not subscriptable")))
+                Err(target.type_error(format!("'{name}' object is not subscriptable")))
             }
         }
     }
@@ -167,7 +176,7 @@ impl<'a> Context<'a> {
                     let name = element.type_name();
                     let message =
                         format!("'in <string>' requires string as left operand, not {name}");
-                    return Err(type_error(message));
+                    return Err(element.type_error(message));
                 };
                 self.meter.sweep(text.len() + part.len())?;
                 Ok(text.contains(&**part))
@@ -204,7 +213,9 @@ impl<'a> Context<'a> {
             _ => {
                 let Ok(iterator) = self.iterator(container) else {
                     let name = container.type_name();
-                    return Err(type_error(format!("argument of type '{name}' is not iterable")));
+                    return Err(
+                        container.type_error(format!("argument of type '{name}' is not iterable"))
+                    );
                 };
                 while let Some(item) = self.next(&iterator)? {
                     if elements_equal(&item, element, self.meter)? {
@@ -254,7 +265,8 @@ impl<'a> Context<'a> {
             let message = format!("type object '{}' has no attribute '{name}'", kind.name());
             return raised("AttributeError", message);
         }
-        raised("AttributeError", format!("'{kind}' object has no attribute '{name}'"))
+        target
+            .caused(raised("AttributeError", format!("'{kind}' object has no attribute '{name}'")))
     }
 }
 

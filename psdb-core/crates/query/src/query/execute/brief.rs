@@ -8,7 +8,8 @@
 
 #![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
 
-use super::executor::{Execution, Found, Skipped, count_within};
+use super::executor::{Execution, Found, count_within};
+use super::skipped::Skipped;
 use crate::query::plan::point;
 use crate::query::{Asked, ByPurpose, Meter, Program, QuerySource};
 use crate::types::{DocumentId, Error, Result, Value};
@@ -32,6 +33,8 @@ pub struct Brief<'q> {
     pub deny_full_scan: bool,
     /// Whether only the number of documents is needed.
     pub is_count: bool,
+    /// See [`Meter::skipping_errors`].
+    pub skips_errors: bool,
 }
 
 /// The whole answer to a [`Brief`] query.
@@ -47,7 +50,7 @@ impl<'q> Brief<'q> {
     /// The count of the documents that match `filter`, or of all.
     pub fn count(filter: Option<&'q Program>, deny_full_scan: bool) -> Brief<'q> {
         let asked = Asked { filter, ..Asked::default() };
-        Brief { asked, after: None, deny_full_scan, is_count: true }
+        Brief { asked, after: None, deny_full_scan, is_count: true, skips_errors: false }
     }
 
     /// Whether lambdas with `value_bytes` bytes of values are short enough for a brief query.
@@ -69,15 +72,16 @@ impl<'q> Brief<'q> {
         if self.deny_full_scan {
             self.asked.allowed(&source)?;
         }
+        let meter = Meter::brief().skipping_errors(self.skips_errors);
         if self.is_count {
-            let counted = count_within(&source, self.asked.filter, &Meter::brief())?;
+            let counted = count_within(&source, self.asked.filter, &meter)?;
             let (count, skipped) = (counted.count, counted.skipped);
             return Ok(Some(BriefAnswer { found: Vec::new(), count, skipped }));
         }
 
         let after = self.after.map(|(key, id)| (key.clone(), id.clone()));
         let ids = point::ids(&source, &self.asked)?;
-        let mut execution = Execution::of(source, &self.asked).after(after).metered(Meter::brief());
+        let mut execution = Execution::of(source, &self.asked).after(after).metered(meter);
         if let Some(ids) = ids {
             execution.begin_with(ids)?;
         }

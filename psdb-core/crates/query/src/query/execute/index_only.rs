@@ -12,7 +12,7 @@
 
 use std::ops::ControlFlow;
 
-use super::executor::Skipped;
+use super::skipped::Skipped;
 use crate::codec::EncodedDocument;
 use crate::codec::key::MISSING;
 use crate::query::plan::ranges::{IndexRanges, KeyRange};

@@ -12,6 +12,7 @@ pub(super) mod parallel;
 pub(super) mod prefetch;
 pub(super) mod resume;
 pub(super) mod selection;
+pub(super) mod skipped;
 mod spilled;
 mod time_order_scan;
 pub(super) mod top_k;

@@ -81,7 +81,7 @@ mod tests {
     /// The ids of the matches, and how many candidates were skipped.
     fn matches(indexed: Option<&str>, among: &Among) -> (Vec<DocumentId>, u64) {
         let filter = Program::compile("lambda d: d['n'] >= 20 and d['n'] < 35").expect("a lambda");
-        let (source, meter) = (source(indexed), Meter::default());
+        let (source, meter) = (source(indexed), Meter::default().skipping_errors(true));
         let (mut ids, mut skipped) = (Vec::new(), Skipped::default());
         for document in candidates(&source, &filter, among, &meter).expect("has a plan") {
             let document = document.expect("is in memory");

@@ -4,12 +4,12 @@
 //! some entries in the order of the index, reads the keys up to a day beyond the worst of them, and
 //! keeps the best. Only their documents are read. Rounds grow until there are enough results.
 //!
-//! A null or missing field comes first. Any other value that is no time is left out, since the key
-//! of the sort raises on it.
+//! A null or missing field comes first. The key of the sort raises on any other value that is no
+//! time. Such a document is read when its entry is met.
 //!
 //! Invariant: every document that was not read sorts after all that were.
 
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::ControlFlow;
 
 use super::top_k::TopK;
@@ -53,8 +53,12 @@ impl<S: QuerySource> TimeOrderScan<'_, S> {
             (self.rank(time.as_ref()), id.clone())
         });
         let mut size = best.room().clamp(1, ROUND_ENTRIES as u64) as usize;
+        let mut read = BTreeSet::new();
         loop {
-            let places = self.round(last.as_ref(), size)?;
+            let (places, raising) = self.round(last.as_ref(), size)?;
+            for id in raising.into_iter().filter(|id| read.insert(id.clone())) {
+                self.source.document(id.as_str())?.map_or(Ok(()), |it| look(&mut best, it))?;
+            }
             for (_, id) in &places {
                 if best.is_full() {
                     break;
@@ -68,8 +72,8 @@ impl<S: QuerySource> TimeOrderScan<'_, S> {
         }
     }
 
-    /// The first `size` places after `last`, in order.
-    fn round(&self, last: Option<&Place>, size: usize) -> Result<Vec<Place>> {
+    /// The first `size` places after `last`, in order, and the documents near them that may raise.
+    fn round(&self, last: Option<&Place>, size: usize) -> Result<(Vec<Place>, Vec<DocumentId>)> {
         let is_later = |rank: Rank, id: &str| {
             last.is_none_or(|(other, other_id)| (rank, id) > (*other, other_id.as_str()))
         };
@@ -77,14 +81,21 @@ impl<S: QuerySource> TimeOrderScan<'_, S> {
 
         let (mut count, mut until) = (0, from);
         self.visit((from, i64::MAX), &mut |rank, id| {
-            if is_later(rank, id) {
+            if let Some(rank) = rank.filter(|rank| is_later(*rank, id)) {
                 (count, until) = (count + 1, until.max(rank.0));
             }
             count < size
         })?;
 
         let mut heap: BinaryHeap<Place> = BinaryHeap::new();
+        let mut raising = Vec::new();
+        // The last round has met all entries.
+        let until = if count < size { i64::MAX } else { until };
         self.visit((from, until), &mut |rank, id| {
+            let Some(rank) = rank else {
+                raising.push(id.into());
+                return true;
+            };
             let is_better = |(worst, other): &Place| (rank, id) < (*worst, other.as_str());
             if is_later(rank, id) && (heap.len() < size || heap.peek().is_some_and(is_better)) {
                 heap.push((rank, id.into()));
@@ -94,7 +105,7 @@ impl<S: QuerySource> TimeOrderScan<'_, S> {
             }
             true
         })?;
-        Ok(heap.into_sorted_vec())
+        Ok((heap.into_sorted_vec(), raising))
     }
 
     fn rank(&self, time: Option<&DateTime>) -> Rank {
@@ -104,13 +115,14 @@ impl<S: QuerySource> TimeOrderScan<'_, S> {
     }
 
     /// Calls `take`, while it returns true, with the entries that may have a rank between these.
+    /// One that may raise has no rank.
     fn visit(
         &self,
         (from, until): (i64, i64),
-        take: &mut dyn FnMut(Rank, &str) -> bool,
+        take: &mut dyn FnMut(Option<Rank>, &str) -> bool,
     ) -> Result<()> {
         let (first, last) = if self.descending { (-until, -from) } else { (from, until) };
-        let mut parts = self.parts(Instants { first, last });
+        let mut parts = self.parts(Instants { first, last, spelling: None });
         let mut direction = Direction::Ascending;
         if self.descending {
             direction = Direction::Descending;
@@ -122,16 +134,15 @@ impl<S: QuerySource> TimeOrderScan<'_, S> {
             let wanted = range.times.map_or(Instants::ALL, |(_, wanted)| wanted);
             let mut look = |entry: Entry<'_>| {
                 self.meter.entry()?;
-                let rank = match Keyed::of(entry.key, start) {
-                    Keyed::Time(time) => {
-                        wanted.contain(time.moment()).then(|| self.rank(Some(&time)))
+                let key = Keyed::of(entry.key, start);
+                goes_on = match &key {
+                    _ if wanted.exclude(&key) => true,
+                    Keyed::Time { time, .. } => take(Some(self.rank(Some(time))), entry.id),
+                    _ if matches!(entry.key.get(start), Some(&(MISSING | NULL))) => {
+                        take(Some(self.rank(None)), entry.id)
                     }
-                    Keyed::Unsure | Keyed::NoTime => {
-                        matches!(entry.key.get(start), Some(&(MISSING | NULL)))
-                            .then(|| self.rank(None))
-                    }
+                    _ => take(None, entry.id),
                 };
-                goes_on = rank.is_none_or(|rank| take(rank, entry.id));
                 Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             };
             self.source.visit_entries(&self.ranges.name, range.bounds(), direction, &mut look)?;

@@ -15,7 +15,7 @@ pub(super) mod plan_tree;
 pub(super) mod remaining_filter;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -41,7 +41,7 @@ pub struct Asked<'q> {
     pub limit: Option<u64>,
     /// The lambda whose value is returned for each document, instead of the document.
     pub select: Option<&'q Program>,
-    /// Whether the query ends with an error when a lambda raises.
+    /// Whether the lambdas are evaluated as in Python, and on every document.
     pub strict: bool,
 }
 
@@ -70,7 +70,7 @@ pub fn explain<S: QuerySource>(source: &S, query: &Asked<'_>) -> Result<PlanTree
 }
 
 /// Runs a query to its end, and returns its steps with the number of entries and documents that
-/// were read, and the number of results. The query ends soon after `cancelled` becomes true.
+/// were read, and the number of results. It has the budgets of `meter`.
 /// A sort may spill into the temporary files of `env`.
 ///
 /// # Errors
@@ -79,7 +79,7 @@ pub fn explain<S: QuerySource>(source: &S, query: &Asked<'_>) -> Result<PlanTree
 pub fn analyze_spilling<S: QuerySource>(
     source: S,
     query: &Asked<'_>,
-    cancelled: Option<Arc<AtomicBool>>,
+    meter: Meter,
     env: Option<&Env>,
 ) -> Result<PlanTree> {
     let query = &query.with_constants();
@@ -88,12 +88,9 @@ pub fn analyze_spilling<S: QuerySource>(
     // Run the query on a source that counts what is read.
     let read = ReadCounters::default();
     let counting = CountingSource { source, read: read.clone() };
-    let mut execution = Execution::of(counting, query);
+    let mut execution = Execution::of(counting, query).metered(meter);
     if let Some(env) = env {
         execution = execution.spilling(env);
-    }
-    if let Some(cancelled) = cancelled {
-        execution = execution.metered(Meter::new(Some(cancelled)));
     }
 
     let mut results = 0;

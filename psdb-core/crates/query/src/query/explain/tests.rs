@@ -3,7 +3,7 @@
 
 use super::{Asked, CountingSource, ReadCounters, analyze_spilling, explain};
 use crate::query::execute::executor::tests::Memory;
-use crate::query::{Execution, Program, id_of};
+use crate::query::{Execution, Meter, Program, id_of};
 use crate::types::{DocumentId, Value};
 use psdb_golden::run_scripts;
 
@@ -51,7 +51,7 @@ fn explained(source: &Memory, verb: &str, text: &str) -> String {
     };
 
     let tree = match verb {
-        "analyze" => analyze_spilling(source.clone(), &asked, None, None),
+        "analyze" => analyze_spilling(source.clone(), &asked, Meter::default(), None),
         _ => explain(source, &asked),
     };
     let tree = tree.expect("nothing fails here");

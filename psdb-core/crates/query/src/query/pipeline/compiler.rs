@@ -151,7 +151,7 @@ impl Compiler<'_> {
     /// Compiles steps. `outer` is the step that has them, if there is one.
     fn plan(&mut self, steps: &[Step], outer: Option<&Label>) -> Result<Plan, StepError> {
         // The callers of `Database::group` know nothing of steps.
-        let is_named = !steps.iter().any(|it| matches!(it, Step::Group(it) if it.keeps_nulls));
+        let is_named = !steps.iter().any(|it| matches!(it, Step::Group(it) if it.is_command));
         let mut planned = VecDeque::new();
         for (step, number) in steps.iter().zip(1..) {
             let prefix = if is_named {
@@ -379,6 +379,7 @@ impl Compiler<'_> {
         }
         let shared = self.shared.values()?;
         let program = programs.bind(&lambda.text, own.values()?, shared)?;
+        program.check_methods(&lambda.text)?;
         let names = shared.iter().map(|(name, _)| name);
         self.used.extend(names.filter(|name| program.uses(name) && !own.has(name)).cloned());
 
@@ -406,7 +407,7 @@ impl Compiler<'_> {
         let sent = explicit_with(&lambda.text, (&value, &times), &self.row, role)?;
         let (values, changed, known) = (sent.parameters(values), sent.changed, sent.result);
         let program = changed.as_ref().map_or(Ok(program), |it| programs.bind(it, &values, &[]))?;
-        let named = named_by(program.code(), lambda.has_defaults);
+        let named = named_by(program.code(), lambda.expects);
         let text = changed.unwrap_or_else(|| lambda.text.clone());
         Ok((Call { text, values, program: Some(program), named }, known.passed_on()))
     }
@@ -447,6 +448,7 @@ impl Compiler<'_> {
             table: Arc::default(),
             more_keys,
             exists: *exists,
+            skips_errors: false,
         })
     }
 
@@ -512,14 +514,14 @@ impl Compiler<'_> {
     }
 
     fn group(&mut self, summary: &Summary, number: u8) -> Result<Grouping> {
-        let Summary { keys, aggregates, keeps_nulls } = summary;
+        let Summary { keys, aggregates, is_command } = summary;
         if keys.is_empty() && aggregates.is_empty() {
             return Err(refused("a group needs a key or an aggregate".into()));
         }
         check_count(aggregates.len(), "aggregates")?;
 
         let mut grouping =
-            Grouping { keys: Vec::new(), measures: Vec::new(), keeps_nulls: *keeps_nulls };
+            Grouping { keys: Vec::new(), measures: Vec::new(), is_command: *is_command };
         let mut row = Known::Data;
         for (name, key) in keys {
             let (call, known) = self.call(key, true)?;

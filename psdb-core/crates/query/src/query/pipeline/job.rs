@@ -5,7 +5,8 @@
 //! than the memory of a sort.
 
 use super::group::Grouper;
-use super::named_fields::Unseen;
+use super::named_fields::{KeyKinds, Unseen};
+use super::numbers::wrong_type;
 use super::report::Report;
 use super::row::{Row, with_field};
 use super::segment::{Action, Call, End, Joining, Label, Segment};
@@ -14,6 +15,7 @@ use crate::codec::document::Builder;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
 use crate::query::eval::code::FieldName;
+use crate::query::program::Computed;
 use crate::query::spill::{Runs, Sorted, Sorter, key};
 use crate::query::{EvalError, Meter, PyError, id_of};
 use crate::types::{DocumentId, Error, Result};
@@ -47,29 +49,15 @@ struct StepState {
     needed: Option<Vec<FieldName>>,
     /// How many results a join may still return, beyond those that any join may.
     credit: i64,
-    watch: Watch,
-}
-
-/// What the rows of a step have shown.
-#[derive(Default)]
-struct Watch {
+    /// What its rows have shown.
     unseen: Unseen,
-    has_rows: bool,
-}
-
-impl Watch {
-    #[inline]
-    fn look_at(&mut self, row: ValueRef<'_>) {
-        self.has_rows = true;
-        self.unseen.look_at(row);
-    }
 }
 
 /// What the steps share.
 struct JobContext {
     report: Report,
-    /// That of the end of the segment.
-    watch: Watch,
+    /// What the rows at the end of the segment have shown.
+    unseen: Unseen,
     /// Whether the rows come in the order of their places.
     is_in_order: bool,
     /// The position of the row among the results of each `unnest` and `join` so far.
@@ -110,12 +98,9 @@ struct Pass<'p> {
 
 impl Job {
     pub(super) fn new(segment: &Segment, env: &Env) -> Job {
-        let watch = |position: usize| {
-            let unseen = segment.named.get(position);
-            Watch { unseen: unseen.cloned().unwrap_or_default(), has_rows: false }
-        };
+        let unseen = |position: usize| segment.named.get(position).cloned().unwrap_or_default();
         let state = |position| StepState {
-            watch: watch(position),
+            unseen: unseen(position),
             builder: Builder::default(),
             computed: Builder::default(),
             needed: segment.fields_read_after(position),
@@ -123,7 +108,7 @@ impl Job {
         };
         let shared = JobContext {
             report: Report::default(),
-            watch: watch(segment.steps.len()),
+            unseen: unseen(segment.steps.len()),
             is_in_order: true,
             positions: Vec::new(),
             key: Vec::new(),
@@ -172,29 +157,9 @@ impl Job {
 
     pub(super) fn report(&self) -> Report {
         let mut report = self.shared.report.clone();
-        let watches = self.steps.iter().map(|step| &step.watch).chain([&self.shared.watch]);
-        for Watch { unseen, .. } in watches.filter(|it| it.has_rows && it.unseen.step > 0) {
-            report.add_unseen(unseen);
-        }
+        let all = self.steps.iter().map(|step| &step.unseen).chain([&self.shared.unseen]);
+        all.filter(|unseen| unseen.step > 0).for_each(|unseen| report.add_unseen(unseen));
         report
-    }
-
-    /// Notes the fields of a document that the filter at the beginning has got, if a query runs it.
-    /// Returns whether the filter names further ones.
-    pub(super) fn note_filtered(&mut self, document: ObjectRef<'_>) -> bool {
-        self.steps[0].watch.look_at(ValueRef::Object(document));
-        self.filter_has_unseen()
-    }
-
-    pub(super) fn filter_has_unseen(&self) -> bool {
-        !self.steps[0].watch.unseen.fields.is_empty()
-    }
-
-    /// Gives up the search for the fields of the filter.
-    pub(super) fn forget_filtered(&mut self) {
-        let Watch { unseen, has_rows } = &mut self.steps[0].watch;
-        unseen.fields.clear();
-        *has_rows = true;
     }
 
     pub(super) fn report_mut(&mut self) -> &mut Report {
@@ -258,7 +223,7 @@ impl Pass<'_> {
             return self.end(row, None).map_err(|error| self.segment.end.0.name(error));
         };
 
-        state.watch.look_at(row.value);
+        state.unseen.look_at(row.value);
         let mut next = |pass: &mut Self, row: Row<'_>| {
             pass.shared.report.count(label.number, 1);
             pass.run(steps, states, row)
@@ -320,8 +285,7 @@ impl Pass<'_> {
         let Some(list) = call.present(row.value, self.meter)? else { return Ok(()) };
         let list = Row::computed(&list, &mut state.computed)?;
         let ValueRef::Array(list) = list.value else {
-            let message = format!("unnest needs a list, not '{}'", list.type_name());
-            return Err(PyError { kind: "TypeError", message }.into());
+            return Err(wrong_type("unnest needs a list", list.type_name(), Some(call)));
         };
         let named = name.map(|name| row.fields().map(|fields| (name, fields))).transpose()?;
 
@@ -364,14 +328,13 @@ impl Pass<'_> {
         next: &mut Next<'_, Self>,
     ) -> Flow {
         self.shared.key.clear();
-        let mut first_kind = None;
-        let has_key = join.write_key((row.value, self.meter), &mut self.shared.key, |value| {
-            first_kind.get_or_insert(value.kind());
-        })?;
+        let mut kinds = KeyKinds::default();
+        let look = |at, value: Computed<'_>| kinds.add(at, value.kind());
+        let has_key = join.write_key((row.value, self.meter), &mut self.shared.key, look)?;
         let matches = has_key.then(|| join.table.matches(&self.shared.key));
         let matches = matches.flatten().unwrap_or_default();
-        state.watch.unseen.key_kinds |= first_kind.filter(|_| has_key).unwrap_or(0);
-        state.watch.unseen.has_matched |= !matches.is_empty();
+        state.unseen.key_kinds.join(kinds);
+        state.unseen.has_matched |= !matches.is_empty();
         if let Some(exists) = join.exists {
             let is_kept = exists != matches.is_empty();
             return if is_kept { next(self, row).map_err(Stop::later) } else { Ok(()) };
@@ -421,7 +384,7 @@ impl Pass<'_> {
     /// Gives a row to the end of the segment. With a `count`, it stands for as many documents.
     #[inline]
     fn end(&mut self, row: Row<'_>, count: Option<u64>) -> Result<()> {
-        self.shared.watch.look_at(row.value);
+        self.shared.unseen.look_at(row.value);
         match self.record(row, count) {
             Ok(()) => Ok(()),
             Err(Stop::Raised(raised)) => {
@@ -471,7 +434,7 @@ impl Pass<'_> {
         })?)
     }
 
-    /// Counts `count` rows on which a lambda has raised, or fails if the pipeline is strict.
+    /// Fails for a row on which a lambda has raised, or skips it and `count - 1` equal ones.
     #[cold]
     fn skip(&mut self, label: &Label, row: Row<'_>, raised: &PyError, count: u64) -> Result<()> {
         let is_first = match self.origin {
@@ -479,9 +442,9 @@ impl Pass<'_> {
             Origin::Record(_) => self.shared.report.first_skipped.is_none(),
         };
         self.shared.report.skipped += count;
-        if is_first || self.segment.strict {
+        if is_first || !self.meter.skips_errors() {
             let (id, raised) = (self.id(row), label.raised(raised));
-            if self.segment.strict {
+            if !self.meter.skips_errors() {
                 return Err(Error::LambdaRaised { id, raised });
             }
             self.shared.report.first_skipped = Some((id, raised));
@@ -523,7 +486,7 @@ pub(super) type Flow<T = ()> = Result<T, Stop>;
 
 /// Why a step does not finish a row. It is small, since every step returns it for every row.
 pub(super) enum Stop {
-    /// The row is skipped.
+    /// The row ends the pipeline, or is skipped.
     Raised(Box<PyError>),
     /// The pipeline ends.
     Failed(Box<Error>),
@@ -540,7 +503,7 @@ impl Stop {
 impl From<EvalError> for Stop {
     fn from(error: EvalError) -> Stop {
         match error {
-            EvalError::Raised(raised) => raised.into(),
+            EvalError::Raised(raised) | EvalError::Unknown(raised) => raised.into(),
             EvalError::Limit(limit) => Error::QueryLimit { limit }.into(),
             EvalError::Cancelled => Error::Cancelled.into(),
         }

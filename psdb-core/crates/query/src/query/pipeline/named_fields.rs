@@ -1,7 +1,8 @@
-//! Finds the fields that a step names and that none of its rows has.
+//! Finds the fields that an aggregate or a join names, and that none of its rows has.
 //!
 //! ```text
-//! lambda d: d["made"].get("year")      made, and made.year
+//! lambda d: d["made"]["year"]          made, and made.year
+//! lambda d: d["made"].get("year")      made
 //! lambda d: "x" in d and d["x"] > 1    none: it expects that x may be missing
 //! ```
 //! Each [`Unseen`] begins with all fields of its step, and loses one when a row has it. So most
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::ValueRef;
 use crate::query::eval::code::{Code, Key};
 use crate::query::eval::object::{Method, Type};
+use crate::query::lambda::Expects;
 use crate::query::syntax::ast::Comparator;
 use crate::sorted::Sort as _;
 
@@ -29,10 +31,37 @@ pub struct Unseen {
     pub step: u8,
     /// The fields that it names and that no row has had.
     pub fields: Vec<Names>,
-    /// For a join, the [`kind_of`] each of its keys, as bits.
-    pub key_kinds: u8,
+    /// Whether a row has lacked one of them.
+    pub has_rows: bool,
+    /// For a join, the kinds of its keys.
+    pub(super) key_kinds: KeyKinds,
     /// Whether a key of a join has had a match.
     pub has_matched: bool,
+}
+
+/// For each field of a join, the [`kind_of`] each of its values, as bits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeyKinds(u128);
+
+impl KeyKinds {
+    /// How many fields have bits.
+    const FIELDS: usize = 32;
+
+    #[inline]
+    pub(super) fn add(&mut self, field: usize, kind: u8) {
+        if field < KeyKinds::FIELDS {
+            self.0 |= u128::from(kind) << (4 * field);
+        }
+    }
+
+    #[inline]
+    pub(super) fn join(&mut self, other: KeyKinds) {
+        self.0 |= other.0;
+    }
+
+    pub(super) fn of(self, field: usize) -> u8 {
+        if field < KeyKinds::FIELDS { (self.0 >> (4 * field)) as u8 & 15 } else { 0 }
+    }
 }
 
 impl Unseen {
@@ -52,6 +81,7 @@ impl Unseen {
 
     #[inline(never)]
     fn remove_fields_of(&mut self, row: ValueRef<'_>) {
+        self.has_rows = true;
         self.fields.retain(|names| {
             let inside = |value, name: &String| match value {
                 ValueRef::Object(object) => object.get(name),
@@ -64,7 +94,8 @@ impl Unseen {
     /// Adds what other rows of the same step have shown.
     pub(super) fn join(&mut self, other: &Unseen) {
         self.fields.retain(|field| other.fields.contains(field));
-        self.key_kinds |= other.key_kinds;
+        self.key_kinds.join(other.key_kinds);
+        self.has_rows |= other.has_rows;
         self.has_matched |= other.has_matched;
     }
 }
@@ -85,13 +116,20 @@ pub(super) const TEXTS: u8 = 2;
 pub(super) const LISTS: u8 = 4;
 pub(super) const OBJECTS: u8 = 8;
 
-/// The paths that `code` reads from its argument. With `has_defaults`, only those that must exist.
-pub(super) fn named_by(code: &Code, has_defaults: bool) -> Vec<Names> {
+/// The paths that `code` reads from its argument, and that some row should have.
+pub(super) fn named_by(code: &Code, expects: Expects) -> Vec<Names> {
+    if expects == Expects::All {
+        return Vec::new();
+    }
     let (mut named, mut expected) = (Vec::new(), Vec::new());
     code.visit_all(&mut |code| match code {
-        Code::Get(_) if has_defaults => expected.extend(path_of(code)),
+        Code::Get(_) if expects == Expects::Written => expected.extend(path_of(code)),
         // That is the method, as in `max(d, key=d.get)`.
         Code::Attribute(_, name) if &**name == "get" => {}
+        // `d["n"] or 0` says what a missing field means.
+        Code::Or(operands) if expects == Expects::Written => {
+            expected.extend(operands.iter().filter_map(path_of).filter(|path| !path.is_empty()));
+        }
         Code::Compare(name, rest) => {
             if let (Code::Str(name), [(Comparator::In | Comparator::NotIn, object)]) =
                 (&**name, &**rest)

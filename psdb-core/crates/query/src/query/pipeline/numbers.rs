@@ -2,8 +2,10 @@
 
 use super::job::{Flow, Stop};
 use super::row::Row;
+use super::segment::{Call, Measure};
 use crate::codec::ValueRef;
 use crate::query::PyError;
+use crate::query::eval::explanation;
 use crate::query::program::Computed;
 use crate::types::{Error, Value};
 
@@ -24,7 +26,7 @@ impl Number {
 }
 
 #[inline]
-pub(super) fn number(value: Computed<'_>) -> Flow<Number> {
+pub(super) fn number(value: Computed<'_>, measure: &Measure) -> Flow<Number> {
     Ok(match value {
         Computed::Part(ValueRef::Int(number)) | Computed::New(Value::Int(number), _) => {
             Number::Int(number)
@@ -35,19 +37,25 @@ pub(super) fn number(value: Computed<'_>) -> Flow<Number> {
         Computed::Part(ValueRef::Bool(truth)) | Computed::New(Value::Bool(truth), _) => {
             Number::Int(truth.into())
         }
-        other => return Err(no_number(&other)),
+        other => return Err(no_number(&other, measure)),
     })
 }
 
 #[cold]
-fn no_number(value: &Computed<'_>) -> Stop {
+fn no_number(value: &Computed<'_>, measure: &Measure) -> Stop {
     let name = match value {
         Computed::Part(value) => Row::of(*value).type_name(),
         Computed::New(value, times) if times.are_all(value) => "datetime.datetime",
         Computed::New(value, _) => value.type_name(),
     };
-    let message = format!("unsupported operand type(s) for +: 'int' and '{name}'");
-    PyError { kind: "TypeError", message }.into()
+    wrong_type("an aggregate needs a number", name, measure.value.as_ref())
+}
+
+/// The exception of a step that `needs` another value than the one of this type from a lambda.
+pub(super) fn wrong_type(needs: &str, name: &str, call: Option<&Call>) -> Stop {
+    let code = call.map(|call| call.program().code());
+    let cure = explanation::of_result(code, name);
+    PyError { kind: "TypeError", message: format!("{needs}, not '{name}'{cure}") }.into()
 }
 
 /// The bits of a float, changed so that they sort as floats do.

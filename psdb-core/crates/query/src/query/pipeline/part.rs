@@ -18,7 +18,6 @@ use super::row::Row;
 use super::segment::{Call, End, Kind, Label, Segment};
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
-use crate::query::execute::index_scan::documents;
 use crate::query::execute::parallel::fold_and_end;
 use crate::query::execute::{executor::Found, index_only};
 use crate::query::plan::Plan;
@@ -70,8 +69,8 @@ struct Stream<S: QuerySource> {
 }
 
 impl ShardPart {
-    /// The text of its filter and of the lambda after that, with their parameters. For a strict
-    /// part, documents on which the filter raises count too.
+    /// The text of its filter and of the lambda after that, with their parameters, and whether it
+    /// is strict.
     pub fn reads(&self) -> ([Option<&str>; 2], Bindings, bool) {
         let calls = [self.segment.filter(), self.segment.first_after_filter()];
         let [filter, next] = calls.map(|call| call.map_or_default(|it| it.values.clone()));
@@ -116,11 +115,11 @@ impl ShardPart {
         (programs, env): (&Programs, &Env),
         meter: &dyn Fn() -> Meter,
     ) -> Result<PartRun<S>> {
-        let own_meter = meter();
+        let own_meter = meter().strict(self.segment.strict);
         self.segment.compile(programs, &own_meter)?;
         if self.deny_full_scan {
             // A strict `Database::group` has always been allowed where an index fits its filter.
-            let is_released = matches!(&self.segment.end.1, End::Group(it) if it.keeps_nulls);
+            let is_released = matches!(&self.segment.end.1, End::Group(it) if it.is_command);
             let select = self.segment.first_after_filter().map(Call::program);
             let strict = self.segment.strict && !is_released;
             Asked { select, strict, ..self.asked() }.allowed(&source)?;
@@ -252,15 +251,11 @@ impl<S: QuerySource> PartRun<S> {
                 && let Some(found) = stream.next(segment, job.report_mut())?
             {
                 let first = usize::from(segment.filter().is_some());
-                if first == 1 {
-                    job.note_filtered(found.document.root());
-                }
                 job.push((segment, first), row_of(found.document.root()), meter)?;
             }
             let taken = job.take(segment)?;
             self.output = job.merge(segment, taken, meter)?;
             if job.left() == Some(0) || stream.is_finished && stream.waiting.is_empty() {
-                stream.end(segment, job, meter)?;
                 self.stream = None;
             }
         }
@@ -289,26 +284,6 @@ impl<S: QuerySource> PartRun<S> {
 }
 
 impl<S: QuerySource> Stream<S> {
-    /// Looks for the fields of the filter among the documents that it has refused.
-    fn end(&self, segment: &Segment, job: &mut Job, meter: &Meter) -> Result<()> {
-        let Some(filter) = segment.filter().filter(|_| job.filter_has_unseen()) else {
-            return Ok(());
-        };
-        if job.left() == Some(0) {
-            job.forget_filtered();
-            return Ok(());
-        }
-        let (source, filter) = (self.query.source(), Some(filter.program()));
-        let request = PlanRequest { filter, strict: segment.strict, ..PlanRequest::default() };
-        for document in documents(source, &choose(source, request)?, meter)? {
-            meter.entry()?;
-            if !job.note_filtered(document?.root()) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
     fn next(&mut self, segment: &Segment, report: &mut Report) -> Result<Option<Found>> {
         // The query has the filter, and the key of a sort. It does not say which of them raised.
         let unknown = Label::default();

@@ -10,7 +10,7 @@ use crate::types::DocumentId;
 /// The counts of some steps. Those of other steps, and of other shards, can be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// On how many results a lambda raised an exception.
+    /// How many results were skipped, because a lambda raised on them.
     pub skipped: u64,
     /// The first of them, with its step and the exception.
     pub first_skipped: Option<(DocumentId, String)>,
@@ -18,9 +18,9 @@ pub struct Report {
     results: Vec<u64>,
     /// How many bytes were written to temporary files.
     pub spilled_bytes: u64,
-    /// What each step that has had rows has shown.
+    /// What the rows of the aggregates and the joins have shown.
     unseen: Vec<Unseen>,
-    /// The notes of the pipelines within its steps.
+    /// The notes about the files that the pipelines within its steps have read.
     #[serde(skip)]
     notes: Vec<String>,
 }

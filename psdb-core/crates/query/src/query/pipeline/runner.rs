@@ -67,8 +67,8 @@ impl Runner {
     pub fn new(segment: Segment, env: &Env, meter: Meter) -> Runner {
         Runner {
             job: Job::new(&segment, env),
+            meter: meter.strict(segment.strict),
             segment,
-            meter,
             input: Records::default(),
             has_ended: false,
             covered: 0,
@@ -182,7 +182,7 @@ impl Runner {
                 let mut values = Vec::new();
                 // The step evaluates the lambdas again, and so gets their error.
                 let Ok(true) =
-                    join.write_key((row.value, &self.meter), &mut key, |it| values.push(it))
+                    join.write_key((row.value, &self.meter), &mut key, |_, it| values.push(it))
                 else {
                     return self.meter.copied(0);
                 };

@@ -20,6 +20,7 @@ use super::window::{self, Windowing};
 use crate::codec::key::NULL;
 use crate::codec::{EncodedDocument, ValueRef};
 use crate::query::eval::code::FieldName;
+use crate::query::eval::times::Times;
 use crate::query::lambda::Named;
 use crate::query::program::Computed;
 use crate::query::spill::{Records, key};
@@ -37,7 +38,7 @@ pub struct Segment {
     /// How many of the first results the following steps need.
     pub limit: Option<u64>,
     pub(super) strict: bool,
-    /// The fields that each step names.
+    /// The fields that each step names, if it is a join or has aggregates.
     pub(super) named: Vec<Unseen>,
 }
 
@@ -110,6 +111,8 @@ pub struct Joining {
     /// See [`super::Join::exists`].
     #[serde(skip)]
     pub exists: Option<bool>,
+    /// Whether it leaves out the other documents whose field cannot be read.
+    pub skips_errors: bool,
 }
 
 /// A further key of a join, with the same parts as its first.
@@ -132,8 +135,8 @@ pub struct Key {
 pub struct Grouping {
     pub(super) keys: Vec<(String, Call)>,
     pub(super) measures: Vec<Measure>,
-    /// See [`super::Summary::of_aggregates`].
-    pub(super) keeps_nulls: bool,
+    /// Whether it is that of `Database::group`.
+    pub(super) is_command: bool,
 }
 
 /// An aggregate.
@@ -203,15 +206,11 @@ impl Segment {
 
     /// The fields that each of its steps names.
     pub(super) fn named_fields(&self) -> Vec<Unseen> {
-        let of_step = |(label, action): &(Label, Action)| {
-            Unseen::new(label.number, action.calls().flat_map(|call| call.named.clone()))
+        let unseen = |label: &Label, named: Option<Vec<Names>>| {
+            named.map_or_default(|named| Unseen::new(label.number, named.into_iter()))
         };
-        let mut all: Vec<_> = self.steps.iter().map(of_step).collect();
-        if self.end.1 != End::Pass {
-            let calls = self.end.1.calls().into_iter();
-            all.push(Unseen::new(self.end.0.number, calls.flat_map(|call| call.named.clone())));
-        }
-        all
+        let steps = self.steps.iter().map(|(label, action)| unseen(label, action.named()));
+        steps.chain([unseen(&self.end.0, self.end.1.named())]).collect()
     }
 
     /// All its lambdas, in the order of their steps.
@@ -279,6 +278,13 @@ impl End {
         }
         let later = if let End::Group(_) = self { Some(Vec::new()) } else { later };
         with_fields_of(self.calls().into_iter(), later)
+    }
+
+    /// The fields that its aggregates name, if they name any.
+    pub(super) fn named(&self) -> Option<Vec<Names>> {
+        let values = self.measures().into_iter().filter_map(|measure| measure.value.as_ref());
+        Some(values.flat_map(|call| call.named.clone()).collect())
+            .filter(|all: &Vec<_>| !all.is_empty())
     }
 
     fn measures(&self) -> Vec<&Measure> {
@@ -367,6 +373,12 @@ impl Action {
         }
     }
 
+    /// The fields that its keys name, if it is a join.
+    pub(super) fn named(&self) -> Option<Vec<Names>> {
+        let named = || self.calls().flat_map(|call| call.named.clone()).collect();
+        matches!(self, Action::Join(_)).then(named)
+    }
+
     /// All lambdas that get each result.
     fn calls(&self) -> impl Iterator<Item = &Call> {
         let more = if let Action::Join(join) = self { &*join.more_keys } else { &[] };
@@ -384,7 +396,7 @@ impl Label {
     /// The text of an exception in this step. It begins with the class, as that of a query does.
     pub(super) fn raised(&self, exception: &dyn fmt::Display) -> String {
         match self.prefix.strip_suffix(": ") {
-            Some(step) => format!("{exception} in {step}"),
+            Some(step) => format!("{exception}, in {step}"),
             None => exception.to_string(),
         }
     }
@@ -435,19 +447,14 @@ impl Call {
         self.program().compute(row, meter)
     }
 
-    /// Its value; `None` if that is null, or if the row lacks a field that the lambda names.
+    /// Its value; `None` if that is null or unknown.
     #[inline]
     pub(super) fn present<'r>(
         &self,
         row: ValueRef<'r>,
         meter: &Meter,
     ) -> Flow<Option<Computed<'r>>> {
-        meter.has_missed_field.set(false);
-        match self.on(row, meter) {
-            Ok(value) => Ok(Some(value).filter(|value| !value.is_null())),
-            Err(EvalError::Raised(_)) if meter.has_missed_field.get() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        Ok(Some(self.on(row, meter)?).filter(|value| !value.is_null()))
     }
 
     /// Appends the bytes by which its value is grouped.
@@ -482,6 +489,11 @@ impl Key {
     pub(super) fn write(&self, row: ValueRef<'_>, meter: &Meter, out: &mut Vec<u8>) -> Flow {
         let start = out.len();
         self.call.write_key(row, meter, out)?;
+        if out[start..] == [NULL] {
+            out.truncate(start);
+            let unknown = self.call.program().unknown_key(self.descending);
+            Computed::New(unknown, Times::default()).write_key(out);
+        }
         self.direct(&mut out[start..]);
         Ok(())
     }

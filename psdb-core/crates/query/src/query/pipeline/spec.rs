@@ -9,7 +9,7 @@ use crate::types::Value;
 pub struct PipelineSpec {
     /// The steps, in the order in which they run. Without any, the results are all documents.
     pub steps: Vec<Step>,
-    /// Whether the pipeline fails when a lambda raises an exception.
+    /// Whether a missing field raises, as in Python, instead of being unknown.
     pub strict: bool,
     /// The values of names in all lambdas. Each must be used by one of them.
     pub parameters: Parameters,
@@ -136,8 +136,8 @@ pub struct Summary {
     pub keys: Vec<(String, Lambda)>,
     /// The name and the function of each aggregate.
     pub aggregates: Vec<(String, Function)>,
-    /// Whether the aggregates have the meaning of [`Aggregate`].
-    pub(crate) keeps_nulls: bool,
+    /// Whether it is that of `Database::group`, whose callers know nothing of steps.
+    pub(crate) is_command: bool,
 }
 
 /// An aggregate function. Those with a lambda leave out nulls and missing fields.
@@ -350,9 +350,7 @@ impl Summary {
         self.with(name, Function::Top { size, by: by.into(), of: None })
     }
 
-    /// The groups of `Database::group`, with the fields `key`, `0`, `1` and so on. Nulls are values
-    /// there, and a missing field is an exception. An aggregate without values has no field, and a
-    /// document without any value is in no group.
+    /// The groups of `Database::group`, with the fields `key`, `0`, `1` and so on.
     pub fn of_aggregates(key: Lambda, aggregates: &[Aggregate]) -> Summary {
         let function = |aggregate: &Aggregate| match aggregate {
             Aggregate::Count => Function::Count,
@@ -363,7 +361,7 @@ impl Summary {
             Aggregate::Collect(value) => Function::Collect(value.into()),
         };
         let named = aggregates.iter().enumerate().map(|(at, it)| (at.to_string(), function(it)));
-        Summary { aggregates: named.collect(), keeps_nulls: true, ..Summary::by("key", key) }
+        Summary { aggregates: named.collect(), is_command: true, ..Summary::by("key", key) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What must be true of a document's fields if a lambda is true of the document.
+//! What must be true of a document's fields if a filter is true of the document, or raises.
 //!
 //! ```text
 //! lambda d: 18 <= d["age"] < 30 and (d["role"] == "Dev" or "rust" in d.get("tags", []))
@@ -15,10 +15,11 @@
 //!
 //! The sets have every document that matches, for three reasons. Equal values have equal keys, also
 //! `True`, 1 and 1.0. Values of one kind have keys in Python's order. And a comparison between
-//! values of two kinds is false or raises.
+//! values of two kinds is false or raises. So the set of `<` also has all values of other kinds.
 //!
 //! Invariants:
-//! 1. If the lambda is true of a document, the document satisfies the condition.
+//! 1. If the lambda is true of a document or raises on it, the document satisfies the
+//!    condition.
 //! 2. If the condition is complete and all its spans are exact, the reverse holds too: the lambda
 //!    is true of every document that satisfies the condition, and raises on none of them.
 
@@ -26,9 +27,10 @@ use std::sync::Arc;
 
 use super::elements;
 use super::field::{Field, Fields, Indexed, Missing};
-use super::instants::{Instants, constant_time, time_read_by};
+use super::instants::{Instants, constant_time};
 use super::spans::Spans;
 use super::words::WordsCondition;
+use crate::codec::key::{ARRAY, OBJECT};
 use crate::query::eval::code::{Code, Container, Element};
 use crate::query::eval::datetime::time::Time;
 use crate::query::eval::object::repr::quoted;
@@ -52,10 +54,6 @@ pub(crate) struct FieldCondition {
     pub(crate) values: Spans,
     /// The condition as text.
     pub(crate) text: Arc<str>,
-    /// Whether evaluating the condition never raises if the field exists.
-    never_raises: bool,
-    /// The value of the expression if the field is missing.
-    missing: Missing,
 }
 
 /// What is known about a lambda.
@@ -98,8 +96,6 @@ pub(crate) enum Shape {
     Words(WordsCondition),
     All(Vec<Shape>),
     Any(Vec<Shape>),
-    /// This test is true, or raises.
-    NotFalse(Box<Shape>),
 }
 
 /// How a field is tested with a value.
@@ -134,7 +130,7 @@ impl Shape {
 
         // An index on the whole expression must not hide the indexes on its parts.
         let text = format!("{} is true", field.path);
-        let whole = Shape::Known(field.condition(Spans::truthy(), text.into(), true));
+        let whole = Shape::Known(field.condition(Spans::truthy(), text.into()));
         let by_parts = by_parts.filter(|parts| parts.with(&[]).is_some());
         Shape::All(by_parts.into_iter().chain([whole]).collect())
     }
@@ -148,9 +144,6 @@ impl Shape {
             Code::Search(_) => indexed.and(WordsCondition::of(code)).map(Shape::Words),
             Code::And(operands) => Some(Shape::All(operands.iter().map(of).collect())),
             Code::Or(operands) => Some(Shape::Any(operands.iter().map(of).collect())),
-            Code::NotFalse(test) => {
-                Some(Shape::NotFalse(Box::new(Shape::of_fields(test, None, fields))))
-            }
             Code::Compare(first, rest) => {
                 let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, right)| right));
                 let pairs = lefts.zip(rest.iter()).map(|(left, (comparator, right))| {
@@ -165,8 +158,11 @@ impl Shape {
 
                 let text = format!("{} in ({})", field.path, listed(constants));
                 // Searching in a set or a dict raises if the value cannot be hashed.
-                let never_raises = *container == Container::Sequence;
-                Some(field.condition(Spans::values(&values), text.into(), never_raises)?.into())
+                let values = match container {
+                    Container::Sequence => Spans::values(&values),
+                    _ => Spans::values(&values).or_raising(Spans::kinds(ARRAY, OBJECT)),
+                };
+                Some(field.condition(values, text.into())?.into())
             }
             Code::MethodCall(call) if call.method == Some(Method::StartsWith) => {
                 let field = fields(&call.receiver)?;
@@ -180,7 +176,7 @@ impl Shape {
                 let text = format!("{} starts with {}", field.path, python_text(code));
                 match code {
                     Code::Tuple(items) => {
-                        Some(field.condition(prefixes(items)?, text.into(), false)?.into())
+                        Some(field.condition(prefixes(items)?, text.into())?.into())
                     }
                     _ => Shape::tested(field, Test::StartsWith, code, text),
                 }
@@ -188,7 +184,7 @@ impl Shape {
             Code::Unary(Unary::Not, operand) => {
                 let field = fields(operand)?;
                 let text = format!("not {}", field.path);
-                Some(field.condition(Spans::falsy(), text.into(), true)?.into())
+                Some(field.condition(Spans::falsy(), text.into())?.into())
             }
             _ => None,
         }
@@ -204,7 +200,7 @@ impl Shape {
     }
 
     /// The field and the value, if the whole lambda is `field == parameter` and no document without
-    /// the field matches.
+    /// the field matches or raises.
     pub(crate) fn equality<'a>(
         &'a self,
         values: &'a [Value],
@@ -213,8 +209,9 @@ impl Shape {
             Shape::All(parts) if let [only] = &parts[..] => only.equality(values),
             Shape::Open { field, test: Test::Compares(Comparator::Equal), slot, .. } => {
                 let value = values.get(*slot).filter(|value| has_key(value))?;
-                let needs_field = field.missing == Missing::Raises
-                    || field.missing == Missing::Reads(Value::Null) && *value != Value::Null;
+                let is_null =
+                    matches!(field.missing, Missing::Raises | Missing::Reads(Value::Null));
+                let needs_field = is_null && *value != Value::Null;
                 (needs_field && !field.is_element).then_some((&field.path, value))
             }
             _ => None,
@@ -238,13 +235,6 @@ impl Shape {
                 parts => all(parts.iter().map(|part| part.with(values))),
             },
             Shape::Any(parts) => any(parts.iter().map(|part| part.with(values))),
-            Shape::NotFalse(test) => match test.with(values)? {
-                KnownCondition { condition: Condition::Field(field), is_complete: true } => {
-                    let condition = Condition::Field(field.or_raising()?);
-                    Some(KnownCondition { condition, is_complete: false })
-                }
-                _ => None,
-            },
         }
     }
 }
@@ -308,27 +298,14 @@ fn any(operands: impl Iterator<Item = Option<KnownCondition>>) -> Option<KnownCo
     match conditions.len() {
         0 => None,
         1 => conditions.pop().map(|condition| KnownCondition { condition, is_complete }),
-        // One operand may raise on a document for which another one is true.
         _ => Some(KnownCondition { condition: Condition::Any(conditions), is_complete: false }),
     }
 }
 
 impl FieldCondition {
-    /// The condition that this one is true or raises; `None` if it may raise on any value.
-    fn or_raising(self) -> Option<FieldCondition> {
-        let raising =
-            if self.never_raises { Spans::missing() } else { self.values.other_kinds()? };
-        let text = format!("{} or raises", self.text).into();
-        Some(FieldCondition { values: self.values.union(raising).inexact(), text, ..self })
-    }
-
     /// Changes the condition to "this one or `other`".
     fn or(&mut self, other: FieldCondition) {
-        let values = std::mem::take(&mut self.values).union(other.values);
-        // If one of the two may raise, the other cannot be certain about the same values.
-        let never_raises = self.never_raises && other.never_raises && self.missing == other.missing;
-        self.values = if never_raises { values } else { values.inexact() };
-        self.never_raises = never_raises;
+        self.values = std::mem::take(&mut self.values).union(other.values);
         self.text = format!("{} or {}", self.text, other.text).into();
     }
 }
@@ -341,42 +318,38 @@ impl Field {
         value: &Value,
         text: Arc<str>,
     ) -> Option<FieldCondition> {
-        let (values, never_raises) = match (test, value) {
+        let ordered = |values: Option<Spans>| Some(values?.or_raising(Spans::other_kinds(value)));
+        let values = match (test, value) {
             // 1 and 1.0 equal `True`, but they are not `True`.
             (Test::Compares(Comparator::Is), _) if *value != Value::Null => {
-                (Spans::value(value).inexact(), true)
+                Spans::value(value).inexact()
             }
-            (Test::Compares(Comparator::Equal | Comparator::Is), _) => (Spans::value(value), true),
-            (Test::Compares(Comparator::Less), _) => (Spans::below(value, false)?, false),
-            (Test::Compares(Comparator::LessEqual), _) => (Spans::below(value, true)?, false),
-            (Test::Compares(Comparator::Greater), _) => (Spans::above(value, false)?, false),
-            (Test::Compares(Comparator::GreaterEqual), _) => (Spans::above(value, true)?, false),
-            (Test::StartsWith, Value::String(prefix)) => (Spans::prefix(prefix), false),
+            (Test::Compares(Comparator::Equal | Comparator::Is), _) => Spans::value(value),
+            (Test::Compares(Comparator::Less), _) => ordered(Spans::below(value, false))?,
+            (Test::Compares(Comparator::LessEqual), _) => ordered(Spans::below(value, true))?,
+            (Test::Compares(Comparator::Greater), _) => ordered(Spans::above(value, false))?,
+            (Test::Compares(Comparator::GreaterEqual), _) => ordered(Spans::above(value, true))?,
+            (Test::StartsWith, Value::String(prefix)) => ordered(Some(Spans::prefix(prefix)))?,
             (Test::Compares(_) | Test::StartsWith, _) | (Test::Holds, Value::Array(_)) => {
                 return None;
             }
-            (Test::Holds, _) => (Spans::holding(value), false),
+            (Test::Holds, _) => Spans::holding(value),
         };
-        self.condition(values, text, never_raises)
+        self.condition(values, text)
     }
 
     /// The condition that the value of this field is in `values`.
-    pub(super) fn condition(
-        self,
-        values: Spans,
-        text: Arc<str>,
-        never_raises: bool,
-    ) -> Option<FieldCondition> {
+    pub(super) fn condition(self, values: Spans, text: Arc<str>) -> Option<FieldCondition> {
         if self.is_element {
             // An index does not have the elements of elements.
             let values = Some(values).filter(|values| !values.has_elements())?.of_an_element();
             let text = format!("an element of {text}").into();
-            return Field { is_element: false, ..self }.condition(values, text, false);
+            return Field { is_element: false, ..self }.condition(values, text);
         }
         let certain_if_missing = match &self.missing {
             Missing::Raises => None,
             Missing::Unknown | Missing::Computed => Some(false),
-            // In a longer path, another field may be missing too, and then the lambda raises.
+            // In a longer path, another field may be missing too, and then the value is unknown.
             Missing::Reads(value) => {
                 values.certain_of(value).map(|certain| certain && self.path.names().len() == 1)
             }
@@ -384,14 +357,15 @@ impl Field {
         let values = match certain_if_missing {
             // A key does not show whether a lambda returned a time or a text, a tuple or a list.
             None if self.path.lambda().is_some() => values.inexact(),
+            // A filter raises if it would be true with `None` for a missing field.
+            None if self.missing == Missing::Raises && values.has_null() => {
+                values.or_raising(Spans::missing())
+            }
             None => values,
             Some(true) => values.union(Spans::missing()),
             Some(false) => values.union(Spans::missing().inexact()),
         };
-
-        let path = self.path;
-        let missing = self.missing;
-        Some(FieldCondition { path, values, text, never_raises, missing })
+        Some(FieldCondition { path: self.path, values, text })
     }
 }
 
@@ -434,18 +408,18 @@ fn time_comparison(
     time: &Code,
     fields: Fields<'_>,
 ) -> Option<Shape> {
-    let field = fields(time_read_by(read)?.0)?;
-    let wanted = Instants::compared(comparator, constant_time(time)?.0.moment())?;
+    let (text, wanted) = Instants::compared(read, comparator, time)?;
+    let field = fields(text)?;
     let text = format!("{} as a time {} {}", field.path, comparator.symbol(), python_text(time));
-    Some(field.condition(wanted.spans(), text.into(), false)?.into())
+    Some(field.condition(wanted.visited(), text.into())?.into())
 }
 
 /// The condition of `left in right`.
 fn membership(left: &Code, right: &Code, fields: Fields<'_>) -> Option<Shape> {
     if let (Code::Str(name), Code::Document) = (left, right) {
-        let field = Field::required(FieldPath::of([&**name]));
-        let text = format!("{} is there", field.path);
-        return Some(field.condition(Spans::present(), text.into(), true)?.into());
+        let path = FieldPath::of([&**name]);
+        let text = format!("{path} is there").into();
+        return Some(FieldCondition { path, values: Spans::present(), text }.into());
     }
     let field = fields(right)?;
     let text = format!("{} in {}", python_text(left), field.path);
@@ -458,7 +432,8 @@ fn prefixes(items: &[Element]) -> Option<Spans> {
         Element { spread: false, code: Code::Str(prefix) } => Some(Spans::prefix(prefix)),
         _ => None,
     });
-    spans.collect::<Option<Vec<_>>>().filter(|spans| !spans.is_empty()).map(Spans::union_of)
+    let spans = spans.collect::<Option<Vec<_>>>().filter(|spans| !spans.is_empty())?;
+    Some(Spans::union_of(spans).or_raising(Spans::other_kinds(&Value::from(""))))
 }
 
 /// The value of a constant, if a document can hold it or be compared with it.

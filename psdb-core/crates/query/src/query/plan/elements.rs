@@ -81,7 +81,7 @@ impl<'c> Loop<'c> {
         let (field, values) = self.wanted(fields)?;
         let text = format!("any of {} values in {}", values.len(), field.path);
         let spans = Spans::union_of(values.iter().map(Spans::holding)).inexact();
-        Some(field.condition(spans, text.into(), false)?.into())
+        Some(field.condition(spans, text.into())?.into())
     }
 
     fn all_wanted(&self, fields: Fields<'_>) -> Option<Shape> {
@@ -112,15 +112,13 @@ impl<'c> Loop<'c> {
     /// The lambda of an index that lists, for each element of `list`, the field that `code` reads.
     fn listing(&self, indexed: &Indexed, list: &Field, code: &Code) -> Option<Field> {
         let wanted = self.path_in_element(code)?;
-        let found = indexed.find(&|lambda| {
+        indexed.find(&|lambda| {
             let is_list = matches!(lambda, Code::Comprehension(it) if it.made == Made::List);
             Loop::of(lambda).filter(|other| is_list && !other.has_conditions).is_some_and(|other| {
                 Field::of(other.source).is_some_and(|source| source.path == list.path)
                     && other.path_in_element(other.element).is_some_and(|it| it.path == wanted.path)
             })
-        });
-        // It raises for a later element, before which `any` may have ended.
-        found.map(|field| Field { missing: Missing::Unknown, ..field })
+        })
     }
 
     fn path_in_element(&self, code: &Code) -> Option<Field> {

@@ -2,7 +2,7 @@
 //! missing.
 //!
 //! ```text
-//! d["addr"]["city"]   d.addr.city           addr.city; raises if anything is missing
+//! d["addr"]["city"]   d.addr.city           addr.city; unknown if anything is missing
 //! d["addr"].get("city")                     addr.city; None if city is missing
 //! d.get("addr", {}).get("city", "?")        addr.city; "?" if anything is missing
 //! (d.get("addr") or {}).get("city")         addr.city; None also if addr is null
@@ -26,9 +26,9 @@ use crate::types::{FieldPath, Value};
 /// The result of an expression whose field is missing.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Missing {
-    /// It always raises.
+    /// It is unknown: Python raises.
     Raises,
-    /// It returns this value, or raises.
+    /// It returns this value, or is unknown.
     Reads(Value),
     /// It has a default, of which nothing is known.
     Unknown,
@@ -156,12 +156,12 @@ fn read_path<'c>(
     };
 
     if !is_root(target) {
-        // If the first part is missing, reading the second part from the default must raise, or
-        // have the same result as a missing field.
+        // If the first part is missing, reading the second part from the default must be unknown,
+        // or have the same result as a missing field.
         match read_path(target.without_empty_default(), is_root, names)? {
-            Missing::Unknown => return None,
             Missing::Computed => missing = Missing::Computed,
-            Missing::Raises | Missing::Reads(_) => {}
+            Missing::Raises | Missing::Reads(Value::Null | Value::Object(_)) => {}
+            Missing::Unknown | Missing::Reads(_) => return None,
         }
     }
 

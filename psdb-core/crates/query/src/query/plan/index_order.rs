@@ -12,10 +12,8 @@
 //!
 //! **See also:** `planner`, which chooses one, and `index_order_scan`, which reads it.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::Plan;
 use super::access_paths::{FieldConstraint, constraints_by_field, usable};
 use super::condition::KnownCondition;
 use super::field::{Field, Missing};
@@ -41,11 +39,13 @@ pub(crate) struct IndexOrder {
 
 impl IndexOrder {
     /// The ranges of each index that has the documents in the order of `key`. They include every
-    /// document that satisfies the `known` condition.
+    /// document that satisfies the `known` condition. With `is_of_times`, the key reads its field
+    /// as a time.
     pub(crate) fn all(
         key: Option<&Field>,
         known: Option<&KnownCondition>,
         indexes: &[SourceIndex],
+        is_of_times: bool,
     ) -> Vec<IndexOrder> {
         let Some(field) = key else { return Vec::new() };
 
@@ -53,84 +53,68 @@ impl IndexOrder {
         let mut constraints = constraints_by_field(conditions);
         constraints.retain(|constraint| !constraint.values.has_elements());
 
-        let order = |index| IndexOrder::of(index, field, &constraints, conditions.len());
-        usable(indexes).filter_map(order).collect()
-    }
-
-    /// As [`IndexOrder::all`], for a key that reads a field as a time.
-    pub(crate) fn of_times(
-        key: Option<&Field>,
-        known: Option<&KnownCondition>,
-        indexes: &[SourceIndex],
-    ) -> impl Iterator<Item = IndexOrder> {
         // A time whose text was cut could be anywhere in the order.
-        let all = IndexOrder::all(key, known, indexes).into_iter();
-        all.filter(|order| !order.ranges.cut).map(|order| IndexOrder { is_of_times: true, ..order })
-    }
-
-    /// The plan that reads these ranges. If they have every document that has the field, the plan
-    /// reads those without it too, so that they are counted as skipped.
-    pub(crate) fn whole_plan(&self, indexes: &[SourceIndex], descending: bool) -> Plan {
-        let fixed = self.fixed;
-        let is_whole = fixed == 0 && self.ranges.conditions.is_empty();
-        let index = indexes.iter().find(|index| is_whole && index.name == self.ranges.name);
-        let ranges = match index {
-            Some(index) => Arc::new(IndexRanges::all(index)),
-            None => self.ranges.clone(),
-        };
-        Plan::InOrder { ranges, fixed, descending }
+        let fitting = usable(indexes).filter(|index| !(is_of_times && index.cut));
+        let key = (field, is_of_times);
+        fitting
+            .filter_map(|index| IndexOrder::of(index, key, &constraints, conditions.len()))
+            .collect()
     }
 
     /// The ranges of one index, if it has the order of `key`. Its field must be the
     /// first one, or all fields before it must be limited to one value each.
     fn of(
         index: &SourceIndex,
-        key: &Field,
+        (key, is_of_times): (&Field, bool),
         constraints: &[FieldConstraint<'_>],
         conditions: usize,
     ) -> Option<IndexOrder> {
         let path = &key.path;
         let fixed = index.fields.paths().iter().position(|field| field == path)?;
-        // A value that the index does not know could be anywhere in the order.
-        if index.cut && index.fields.paths()[..=fixed].iter().any(|path| path.lambda().is_some()) {
-            return None;
-        }
 
-        // Each field before the sorted one must have exactly one value.
-        let (missing, present) = (Spans::missing(), Spans::present());
+        // Each field before the sorted one must have exactly one value. No document may have any of
+        // the others that the filter looks at.
         let mut points = Vec::with_capacity(fixed);
         for path in &index.fields.paths()[..fixed] {
             let known = constraints.iter().find(|constraint| constraint.path == path)?;
-            let point = match known.values.len() {
-                1 => known.values.clone(),
-                _ => Cow::Owned(known.values.intersection(&present)),
-            };
+            let (mut point, mut others) = known.values.split();
+            if point.len() > 1 {
+                point = point.intersection(&Spans::present());
+                others = others.union(Spans::missing());
+            }
             if point.len() != 1 || !point.iter().all(|span| span.point) {
                 return None;
             }
-            points.push((known, point));
+            points.push((known, point, others));
         }
 
+        // The ranges for some values also have the documents whose value the index does not know.
         let mut fields = Vec::with_capacity(fixed + 1);
         let mut lacking = Vec::new();
-        let without_next = |fields: &[FieldValues<'_>]| {
-            let next = FieldValues { values: &missing, texts: &[] };
-            IndexRanges::new(index, &[fields, &[next]].concat())
+        let with_next = |fields: &[FieldValues<'_>], values: &Spans| {
+            IndexRanges::new(index, &[fields, &[FieldValues { values, texts: &[] }]].concat())
         };
-        for (known, point) in &points {
-            lacking.extend((known.values.len() > 1).then(|| without_next(&fields)));
+        for (known, point, others) in &points {
+            lacking.push(with_next(&fields, others));
             fields.push(FieldValues { values: point, texts: &known.texts });
         }
 
         // An index has the documents without the field before those with null.
-        let sorted = match key.missing {
-            Missing::Raises => present,
-            Missing::Reads(Value::Null) if path.names().len() == 1 => Spans::from(MISSING),
+        let (sorted, mut others) = match key.missing {
+            Missing::Raises | Missing::Reads(Value::Null) => {
+                (Spans::from(MISSING), Spans::default())
+            }
             Missing::Reads(_) | Missing::Unknown | Missing::Computed => {
-                lacking.push(without_next(&fields));
-                present
+                (Spans::present(), Spans::missing())
             }
         };
+        if is_of_times {
+            // The key raises on these, and they could be anywhere in the order.
+            let kinds = Spans::other_kinds(&Value::from(""));
+            others = Spans::union_of([others, Spans::texts_without_year(), kinds]);
+        }
+        lacking.push(with_next(&fields, &others));
+        lacking.retain(|ranges| !ranges.ranges.is_empty());
 
         // The sorted field is limited by its own conditions, if it has any.
         let within = constraints.iter().find(|constraint| constraint.path == path);
@@ -140,6 +124,6 @@ impl IndexOrder {
 
         let ranges = Arc::new(IndexRanges::new(index, &fields));
         let is_complete = ranges.conditions.len() == conditions;
-        Some(IndexOrder { ranges, fixed, lacking, is_complete, is_of_times: false })
+        Some(IndexOrder { ranges, fixed, lacking, is_complete, is_of_times })
     }
 }

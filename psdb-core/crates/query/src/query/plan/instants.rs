@@ -9,6 +9,9 @@
 //! So the spans have more than the matches. Each knows the [`Instants`] that are wanted, and
 //! [`tightened`] moves the ends of a range to its first and last match, by the keys alone.
 //!
+//! Any other value raises, so a plan visits it too. The exception is a text that begins with a
+//! distant day: it cannot match, whatever follows, and no plan raises for it.
+//!
 //! Invariant: every text that is read as a wanted time is in the spans.
 //!
 //! **See also:** `execute::time_order_scan`, which reads such an index in the order of the times.
@@ -26,21 +29,54 @@ use crate::query::eval::datetime::time::Time;
 use crate::query::eval::object::Builtin;
 use crate::query::source::{Direction, Entry, QuerySource};
 use crate::query::syntax::ast::Comparator;
-use crate::types::Result;
 use crate::types::date_time::{DAY, reader};
+use crate::types::{Result, Value};
 
 /// The times from one [`DateTime::moment`] to another, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Instants {
     pub(crate) first: i64,
     pub(crate) last: i64,
+    /// The spelling that can be compared with the ends; `None` if no single one can.
+    pub(crate) spelling: Option<Spelling>,
+}
+
+/// What a text has to be for a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spelling {
+    Date,
+    Naive,
+    WithOffset,
 }
 
 impl Instants {
-    pub(crate) const ALL: Instants = Instants { first: i64::MIN, last: i64::MAX };
+    pub(crate) const ALL: Instants = Instants { first: i64::MIN, last: i64::MAX, spelling: None };
 
-    /// Those for which `time comparator moment` may be true.
-    pub(super) fn compared(comparator: Comparator, moment: i64) -> Option<Instants> {
+    /// As [`Instants::compared`], with the constant on either side.
+    pub(crate) fn wanted_by<'c>(
+        left: &'c Code,
+        comparator: Comparator,
+        right: &'c Code,
+    ) -> Option<(&'c Code, Instants)> {
+        let mirrored = || Instants::compared(right, comparator.mirrored(), left);
+        Instants::compared(left, comparator, right).or_else(mirrored)
+    }
+
+    /// For `fromisoformat(text) comparator time`: the text, and the times for which it may be true.
+    pub(super) fn compared<'c>(
+        read: &'c Code,
+        comparator: Comparator,
+        time: &Code,
+    ) -> Option<(&'c Code, Instants)> {
+        let ((text, reads_date), (time, is_date)) = (time_read_by(read)?, constant_time(time)?);
+        let spelling = match (reads_date, is_date) {
+            (true, true) => Spelling::Date,
+            (false, false) if time.has_offset() => Spelling::WithOffset,
+            (false, false) => Spelling::Naive,
+            // A date and a time cannot be ordered.
+            _ => return None,
+        };
+        let moment = time.moment();
         let (first, last) = match comparator {
             Comparator::Equal => (moment, moment),
             Comparator::Less => (i64::MIN, moment - 1),
@@ -49,19 +85,44 @@ impl Instants {
             Comparator::GreaterEqual => (moment, i64::MAX),
             _ => return None,
         };
-        Some(Instants { first, last })
+        Some((text, Instants { first, last, spelling: Some(spelling) }))
     }
 
     pub(super) fn and(self, other: Instants) -> Instants {
-        Instants { first: self.first.max(other.first), last: self.last.min(other.last) }
+        let spelling = self.spelling.filter(|_| self.spelling == other.spelling);
+        Instants { first: self.first.max(other.first), last: self.last.min(other.last), spelling }
     }
 
     pub(super) fn or(self, other: Instants) -> Instants {
-        Instants { first: self.first.min(other.first), last: self.last.max(other.last) }
+        let spelling = self.spelling.filter(|_| self.spelling == other.spelling);
+        Instants { first: self.first.min(other.first), last: self.last.max(other.last), spelling }
     }
 
     pub(crate) fn contain(self, moment: i64) -> bool {
         (self.first..=self.last).contains(&moment)
+    }
+
+    /// The values that a comparison with these times has to look at: it may be true, or raise.
+    pub(crate) fn visited(self) -> Spans {
+        let others = Spans::texts_without_year().of_times(self);
+        self.spans().or_raising(others.union(Spans::other_kinds(&Value::from(""))))
+    }
+
+    /// Whether a text is not among the [visited](Instants::visited) values.
+    pub(crate) fn rule_out(self, text: &str) -> bool {
+        self.visited().certain_of(&text.into()).is_none()
+    }
+
+    /// Whether the comparison is false for a key, and does not raise.
+    pub(crate) fn exclude(self, key: &Keyed) -> bool {
+        let Keyed::Time { time, is_date } = key else { return false };
+        let fits = match self.spelling {
+            Some(Spelling::Date) => *is_date,
+            Some(Spelling::Naive) => !time.has_offset(),
+            Some(Spelling::WithOffset) => time.has_offset(),
+            None => false,
+        };
+        fits && !self.contain(time.moment())
     }
 
     /// The texts that may mean one of these times.
@@ -114,7 +175,10 @@ pub(crate) fn valid(time: Option<DateTime>) -> Option<DateTime> {
 
 /// What the key that begins at `start` of an entry says about its time.
 pub(crate) enum Keyed {
-    Time(DateTime),
+    Time {
+        time: DateTime,
+        is_date: bool,
+    },
     /// It is a text that was cut, or that only `date.fromisoformat` reads.
     Unsure,
     NoTime,
@@ -135,14 +199,14 @@ impl Keyed {
         };
         let text = &*text;
         match valid(DateTime::parse(text)) {
-            Some(time) => Keyed::Time(time),
+            Some(time) => Keyed::Time { time, is_date: reader::read_date(text).is_some() },
             None if reader::read_date(text).is_some() => Keyed::Unsure,
             None => Keyed::NoTime,
         }
     }
 }
 
-/// The same ranges without the entries at their ends that have no wanted time.
+/// The same ranges without the entries at their ends whose times are not wanted.
 pub(super) fn tightened<S: QuerySource>(
     source: &S,
     ranges: &IndexRanges,
@@ -158,10 +222,8 @@ pub(super) fn tightened<S: QuerySource>(
             let mut found = None;
             let mut look = |entry: Entry<'_>| {
                 meter.entry()?;
-                match Keyed::of(entry.key, start) {
-                    Keyed::Time(time) if !wanted.contain(time.moment()) => {}
-                    Keyed::NoTime => {}
-                    Keyed::Time(_) | Keyed::Unsure => found = Some(entry.key.to_vec()),
+                if !wanted.exclude(&Keyed::of(entry.key, start)) {
+                    found = Some(entry.key.to_vec());
                 }
                 Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
             };
@@ -177,5 +239,5 @@ pub(super) fn tightened<S: QuerySource>(
             });
         }
     }
-    Ok(IndexRanges { ranges: tight, ..ranges.clone() })
+    Ok(ranges.with_ranges(tight))
 }

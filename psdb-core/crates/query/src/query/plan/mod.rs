@@ -100,9 +100,12 @@ impl Access {
 
     /// This access as a step of the plan that a user sees.
     pub(super) fn tree(&self) -> PlanTree {
+        let nothing =
+            |why: &str| PlanTree::new("nothing", format!("no documents: {why} exclude each other"));
         match self {
-            Access::Nothing(why) => {
-                PlanTree::new("nothing", format!("no documents: {why} exclude each other"))
+            Access::Nothing(why) => nothing(why),
+            Access::Index(index) if index.ranges.is_empty() && index.conditions.len() > 1 => {
+                nothing(&index.conditions.join(" and "))
             }
             Access::Index(ranges) => index_tree("index", ranges, ""),
             Access::Words(words) => words.tree(),

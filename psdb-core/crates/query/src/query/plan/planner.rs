@@ -16,7 +16,7 @@
 //! A strict query must end at the first document on which a lambda raises. So it needs every
 //! document, and is always a scan.
 //!
-//! Invariant: a plan yields every document for which the filter is true.
+//! Invariant: a plan yields every document on which the filter is true or raises.
 //!
 //! **Not supported:** stored statistics about the values of a field.
 
@@ -32,6 +32,7 @@ use super::{Access, ChosenPlan, Plan};
 use crate::query::execute::index_scan::sort_ids;
 use crate::query::execute::top_k::RESULT_BYTES;
 use crate::query::search::OpenIndex;
+use crate::query::search::lengths::VectorLengths;
 use crate::query::search::text_reader::TextReader;
 use crate::query::source::{Estimate, QuerySource, SourceIndex};
 use crate::query::{Meter, Program};
@@ -113,12 +114,19 @@ impl<S: QuerySource> Statistics for S {
     }
 }
 
-/// Chooses the cheapest plan for a source.
+/// Chooses the cheapest plan for a source, and tells the meter the lengths of its vectors.
 ///
 /// # Errors
 ///
-/// The errors of counting in the source.
+/// The errors of counting in the source, and those of [`VectorLengths::check`].
 pub(crate) fn choose<S: QuerySource>(source: &S, request: PlanRequest<'_>) -> Result<ChosenPlan> {
+    if let Some(lengths) = VectorLengths::among(&source.search_indexes()?) {
+        for lambda in request.filter.into_iter().chain(request.order.map(|(key, _)| key)) {
+            lengths.check(lambda.code())?;
+        }
+        request.meter.inspect(|meter| _ = meter.vector_lengths.set(lengths));
+    }
+
     let indexed = request.filter.is_some() || request.order.is_some();
     let indexes = if indexed { source.indexes() } else { Arc::default() };
     plan(request, &indexes, source)
@@ -140,8 +148,7 @@ pub(crate) fn in_order_of_index<S: QuerySource>(
     let indexes = source.indexes();
     let orders = key.orders(request.filter, &indexes);
     let shortest = Planner { statistics: source, meter: None }.shortest(&orders, None)?;
-    let shortest = shortest.filter(|(order, _)| !order.is_of_times);
-    Ok(shortest.map(|(order, _)| order.whole_plan(&indexes, descending)))
+    Ok(shortest.filter(|it| !it.order.is_of_times).map(|it| it.plan(descending)))
 }
 
 /// All entries of the index whose only field is the one that `key` reads, if there is such an
@@ -229,6 +236,19 @@ impl Candidate {
             }
             Access::Words(_) | Access::Either(_) | Access::Both(_) => false,
         }
+    }
+}
+
+/// An order of an index, with the ranges that have to be read for it.
+struct Ordered<'o> {
+    order: &'o IndexOrder,
+    ranges: Arc<IndexRanges>,
+    entries: u64,
+}
+
+impl Ordered<'_> {
+    fn plan(&self, descending: bool) -> Plan {
+        Plan::InOrder { ranges: self.ranges.clone(), fixed: self.order.fixed, descending }
     }
 }
 
@@ -323,10 +343,10 @@ pub(crate) fn plan(
         && is_too_large(statistics, results)
     {
         let orders = key.orders(request.filter, indexes);
-        if let Some((order, documents)) = planner.shortest(&orders, None)?
-            && !order.is_of_times
+        if let Some(ordered) = planner.shortest(&orders, None)?
+            && !ordered.order.is_of_times
         {
-            let plan = order.whole_plan(indexes, descending);
+            let (plan, documents) = (ordered.plan(descending), ordered.entries);
             return Ok(ChosenPlan { plan, documents, is_large: true, ..ChosenPlan::default() });
         }
     }
@@ -418,7 +438,7 @@ impl<S: Statistics> Planner<'_, S> {
             candidates.extend(self.union(parts)?);
         }
         for IndexPath { ranges, is_complete } in &paths.indexes {
-            let mut ranges = ranges.clone();
+            let mut ranges = self.without_empty_rare(ranges)?;
             if ranges.ranges.iter().any(|range| range.times.is_some()) {
                 let meter = Meter::default();
                 ranges = self.statistics.tightened(&ranges, self.meter.unwrap_or(&meter))?.into();
@@ -542,45 +562,59 @@ impl<S: Statistics> Planner<'_, S> {
             return Ok(None);
         };
         let orders = key.orders(request.filter, indexes);
-        let Some((order, entries)) = self.shortest(&orders, candidate)? else { return Ok(None) };
+        let Some(ordered) = self.shortest(&orders, candidate)? else { return Ok(None) };
+        let Ordered { order, entries, .. } = ordered;
 
         let known = request.filter.and_then(Program::known_condition);
         let is_complete = order.is_complete && known.is_some_and(|known| known.is_complete);
         let matching_entries = if is_complete { entries } else { matches.min(entries) };
         let documents = (limit.saturating_mul(entries) / matching_entries.max(1)).min(entries);
 
-        let ranges = order.ranges.clone();
-        let fixed = order.fixed;
-        let plan = Plan::InOrder { ranges, fixed, descending };
-        let chosen = ChosenPlan { plan, documents, ..ChosenPlan::default() };
+        let chosen =
+            ChosenPlan { plan: ordered.plan(descending), documents, ..ChosenPlan::default() };
         Ok(Some((documents.saturating_mul(ENTRY_COST + FETCH_COST), chosen)))
     }
 
-    /// The order with the fewest entries, and their number. The entries of `candidate` have been
+    /// The order with the fewest entries. The entries of `candidate` have been
     /// counted already, and are not counted again.
     fn shortest<'o>(
         &self,
         orders: &'o [IndexOrder],
         candidate: Option<&Candidate>,
-    ) -> Result<Option<(&'o IndexOrder, u64)>> {
-        let mut best: Option<(&IndexOrder, u64)> = None;
+    ) -> Result<Option<Ordered<'o>>> {
+        let mut best: Option<Ordered<'o>> = None;
         for order in orders {
             if !self.are_empty(&order.lacking)? {
                 continue;
             }
+            let ranges = self.without_empty_rare(&order.ranges)?;
             let entries = match candidate {
-                Some(Candidate { access: Access::Index(ranges), entries, .. })
-                    if ranges.name == order.ranges.name && ranges.ranges == order.ranges.ranges =>
+                Some(Candidate { access: Access::Index(counted), entries, .. })
+                    if counted.name == ranges.name && counted.ranges == ranges.ranges =>
                 {
                     *entries
                 }
-                _ => self.entries(&order.ranges)?.entries,
+                _ => self.entries(&ranges)?.entries,
             };
-            if best.is_none_or(|(_, fewest)| entries < fewest) {
-                best = Some((order, entries));
+            if best.as_ref().is_none_or(|best| entries < best.entries) {
+                best = Some(Ordered { order, ranges, entries });
             }
         }
         Ok(best)
+    }
+
+    /// The same ranges without the rare ones that have no entries. The others may then be exact.
+    fn without_empty_rare(&self, all: &Arc<IndexRanges>) -> Result<Arc<IndexRanges>> {
+        if !all.ranges.iter().any(|range| range.is_rare) {
+            return Ok(all.clone());
+        }
+        let mut ranges = Vec::with_capacity(1);
+        for range in &all.ranges {
+            if !range.is_rare || self.statistics.entries(&all.name, range.bounds())?.entries > 0 {
+                ranges.push(range.clone());
+            }
+        }
+        Ok(Arc::new(all.with_ranges(ranges)))
     }
 
     fn are_empty(&self, all: &[IndexRanges]) -> Result<bool> {

@@ -10,7 +10,7 @@ use super::access_paths::usable;
 use super::planner::is_index_cheaper;
 use super::spans::{after, whole_key};
 use crate::query::execute::index_scan::sort_ids;
-use crate::query::{Asked, QuerySource, SourceIndex};
+use crate::query::{Asked, QuerySource, SourceIndex, index_lambda};
 use crate::types::{DocumentId, Result};
 
 /// The ids of all documents that a point lookup has to read, in ascending order. Returns `None` for
@@ -28,7 +28,10 @@ pub(crate) fn ids<S: QuerySource>(
 
     let (indexes, key) = (source.indexes(), whole_key(value));
     let has_key = |index: &&SourceIndex| {
-        index.fields.paths() == std::slice::from_ref(path) && key.len() <= index.fields.cut()
+        let has_all = !(index.cut && index_lambda::may_raise(path));
+        index.fields.paths() == std::slice::from_ref(path)
+            && key.len() <= index.fields.cut()
+            && has_all
     };
     let Some(index) = usable(&indexes).find(has_key) else { return Ok(None) };
 

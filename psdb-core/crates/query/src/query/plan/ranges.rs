@@ -16,7 +16,7 @@
 //! ```
 //!
 //! Invariants:
-//! 1. The ranges have an entry of every document that satisfies the conditions.
+//! 1. The ranges have an entry of every document that satisfies the conditions, or may raise.
 //! 2. If a range is exact and no value in an entry was cut, the entry belongs to a document that
 //!    satisfies the listed `conditions`.
 //! 3. Ranges are in ascending order and do not overlap.
@@ -42,6 +42,8 @@ pub(crate) struct KeyRange {
     pub(crate) high: Vec<u8>,
     /// Whether every entry in the range satisfies the conditions, unless a value was cut.
     pub(crate) exact: bool,
+    /// See [`Span::is_rare`].
+    pub(crate) is_rare: bool,
     /// Whether all entries have the same value in each limited field. Then `low` ends with that
     /// value.
     pub(crate) point: bool,
@@ -88,6 +90,7 @@ impl IndexRanges {
             low: Vec::new(),
             high: vec![ELEMENT + 1],
             exact: true,
+            is_rare: false,
             point: true,
             times: None,
         };
@@ -97,8 +100,8 @@ impl IndexRanges {
         let mut bounded = 0;
         let mut may_repeat = false;
         for (FieldValues { values, .. }, path) in fields.iter().zip(index.fields.paths()) {
-            let with_unknown = (index.cut && path.lambda().is_some())
-                .then(|| Spans::value(&index_lambda::unknown()).inexact().union((*values).clone()));
+            let with_unknown = (index.cut && index_lambda::may_raise(path))
+                .then(|| (*values).clone().union(Spans::unknown()));
             let values = with_unknown.as_ref().unwrap_or(values);
 
             // With too many ranges, one span includes all values of the field.
@@ -130,6 +133,7 @@ impl IndexRanges {
             low: Vec::new(),
             high: vec![ELEMENT],
             exact: true,
+            is_rare: false,
             point: false,
             times: None,
         };
@@ -142,6 +146,13 @@ impl IndexRanges {
             may_repeat: false,
             conditions: Vec::new(),
         }
+    }
+
+    /// The same index and conditions with other ranges.
+    pub(crate) fn with_ranges(&self, ranges: Vec<KeyRange>) -> IndexRanges {
+        let IndexRanges { name, fields, conditions, .. } = self;
+        let (name, fields, conditions) = (name.clone(), fields.clone(), conditions.clone());
+        IndexRanges { name, fields, ranges, conditions, ..*self }
     }
 
     /// About how much memory the ranges take.
@@ -174,7 +185,8 @@ fn extend_points(ranges: Vec<KeyRange>, values: &Spans, cut: usize) -> Vec<KeyRa
             }
             let exact = range.exact && span.exact;
             let times = span.times.map(|times| (range.low.len(), times));
-            extended.push(KeyRange { low, high, exact, point: span.point, times });
+            let is_rare = range.is_rare || span.is_rare;
+            extended.push(KeyRange { low, high, exact, is_rare, point: span.point, times });
         }
     }
     merge_overlapping(extended)
@@ -189,6 +201,7 @@ fn merge_overlapping(ranges: Vec<KeyRange>) -> Vec<KeyRange> {
             Some(last) if range.low < last.high => {
                 last.point &= range.point && range.low == last.low;
                 last.exact &= range.exact;
+                last.is_rare &= range.is_rare;
                 last.times = None;
                 last.high = std::mem::take(&mut last.high).max(range.high);
             }

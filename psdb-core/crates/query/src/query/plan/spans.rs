@@ -19,6 +19,7 @@
 use super::instants::Instants;
 use crate::codec::entry::{ELEMENT, MANY};
 use crate::codec::key::{self, ARRAY, MISSING, NULL, NUMBER, OBJECT, STRING};
+use crate::query::index_lambda;
 use crate::types::Value;
 
 /// The keys from `low`, included, to `high`, excluded.
@@ -30,6 +31,9 @@ pub(crate) struct Span {
     pub(crate) point: bool,
     /// Whether the condition is true of every value in the span.
     pub(crate) exact: bool,
+    /// Whether it is read only because the condition may raise, or the index does not know the
+    /// value. Most such spans have no documents, and the planner leaves these out.
+    pub(crate) is_rare: bool,
     /// The times that its texts have to mean, if the condition is about times.
     pub(crate) times: Option<Instants>,
 }
@@ -60,11 +64,11 @@ pub(crate) fn whole_key(value: &Value) -> Vec<u8> {
 
 impl Span {
     fn of_point(low: Vec<u8>, exact: bool) -> Span {
-        Span { high: after(low.clone()), low, point: true, exact, times: None }
+        Span { high: after(low.clone()), low, point: true, exact, is_rare: false, times: None }
     }
 
     fn between(low: Vec<u8>, high: Vec<u8>) -> Span {
-        Span { low, high, point: false, exact: true, times: None }
+        Span { low, high, point: false, exact: true, is_rare: false, times: None }
     }
 
     /// Whether the span has keys of array elements.
@@ -94,6 +98,11 @@ impl Spans {
     /// The set that has only the missing field.
     pub(crate) fn missing() -> Spans {
         Spans(vec![Span::of_point(vec![MISSING], true)])
+    }
+
+    /// The set of what an index has for the documents that it lists apart. They may also match.
+    pub(crate) fn unknown() -> Spans {
+        Spans::default().or_raising(Spans::value(&index_lambda::unknown()))
     }
 
     /// All values, without the missing field.
@@ -142,24 +151,26 @@ impl Spans {
     }
 
     /// The values over which `for` may yield one of this set: arrays with such an element, and all
-    /// strings and objects.
+    /// strings and objects. It raises over a number.
     pub(crate) fn of_an_element(self) -> Spans {
         let inside = |key: Vec<u8>| [vec![ELEMENT], key].concat();
-        let element = |Span { low, high, point, .. }: Span| Span {
+        let element = |Span { low, high, point, is_rare, .. }: Span| Span {
             low: inside(low),
             high: inside(high),
             point,
             exact: false,
+            is_rare,
             times: None,
         };
         let iterable = [STRING, OBJECT].map(|kind| Span::between(vec![kind], vec![kind + 1]));
         let many = Span::of_point(vec![ELEMENT, MANY], false);
         let spans = self.0.into_iter().map(element).chain(iterable).chain([many]);
-        Spans::union_of([Spans(spans.collect())]).inexact()
+        Spans(spans.collect()).or_raising(Spans::kinds(NUMBER, NUMBER)).inexact()
     }
 
     /// The values that contain `value`: arrays with an equal element. If `value` is a string, then
-    /// also all strings and objects, which may contain it.
+    /// also all strings and objects, which may contain it. Searching in a number raises, and so
+    /// does searching for anything else in a string.
     pub(crate) fn holding(value: &Value) -> Spans {
         let mut spans = Vec::new();
         if matches!(value, Value::String(_)) {
@@ -171,7 +182,8 @@ impl Spans {
         element.extend(whole_key(value));
         spans.push(Span::of_point(element, true));
         spans.push(Span::of_point(vec![ELEMENT, MANY], false));
-        Spans(spans)
+        let last_raising = if let Value::String(_) = value { NUMBER } else { STRING };
+        Spans(spans).or_raising(Spans::kinds(NUMBER, last_raising))
     }
 
     /// The values that are false in Python, without the missing field.
@@ -199,17 +211,43 @@ impl Spans {
         if low < high { Spans(vec![Span::between(low, high)]) } else { Spans::default() }
     }
 
-    /// The missing field, and all values of another kind than the test of this set is for: arrays
-    /// if it has elements, and else the one kind of its spans. `None` if there is no such kind, or
-    /// if a value of it may raise, as a text that is read as a time does.
-    pub(crate) fn other_kinds(&self) -> Option<Spans> {
-        let mut present = self.0.iter().filter(|span| span.low != [MISSING]).peekable();
-        let kind = if self.has_elements() { ARRAY } else { *present.peek()?.low.first()? };
-        let is_of_kind = |span: &Span| span.exact && span.high[..] <= [kind + 1][..];
-        (self.has_elements() || kind <= STRING && present.all(is_of_kind)).then(|| {
-            let above = Spans::non_empty(vec![kind + 1], vec![ELEMENT]);
-            Spans::union_of([Spans::missing(), Spans::non_empty(vec![NULL], vec![kind]), above])
-        })
+    /// All values from the kind `first` to the kind `last`.
+    pub(crate) fn kinds(first: u8, last: u8) -> Spans {
+        Spans::non_empty(vec![first], vec![last + 1])
+    }
+
+    /// The values that Python cannot order with `value`, without null.
+    pub(crate) fn other_kinds(value: &Value) -> Spans {
+        match value {
+            Value::String(_) => Spans::kinds(NUMBER, NUMBER).union(Spans::kinds(ARRAY, OBJECT)),
+            _ => Spans::kinds(STRING, OBJECT),
+        }
+    }
+
+    /// The texts that do not begin as the years from 1900 to 2099 do.
+    pub(crate) fn texts_without_year() -> Spans {
+        let key = |prefix: &str| {
+            let mut key = Vec::new();
+            key::encode_prefix(prefix, &mut key);
+            key
+        };
+        let ends = [(vec![STRING], key("1900")), (key("199:"), key("2000"))];
+        let ends = ends.into_iter().chain([(key("209:"), vec![STRING + 1])]);
+        Spans(ends.map(|(low, high)| Span::between(low, high)).collect())
+    }
+
+    /// The same set, with the values on which its condition may raise.
+    pub(crate) fn or_raising(self, mut raising: Spans) -> Spans {
+        for span in &mut raising.0 {
+            (span.exact, span.is_rare) = (false, true);
+        }
+        self.union(raising)
+    }
+
+    /// The spans that are not rare, and those that are.
+    pub(crate) fn split(&self) -> (Spans, Spans) {
+        let (raising, others) = self.0.iter().cloned().partition(|span| span.is_rare);
+        (Spans(others), Spans(raising))
     }
 
     /// The same set, with no span exact.
@@ -228,6 +266,11 @@ impl Spans {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether the set has null.
+    pub(crate) fn has_null(&self) -> bool {
+        self.0.iter().take(2).any(|span| span.holds(&[NULL]))
     }
 
     /// Whether the set has array elements.
@@ -271,6 +314,7 @@ impl Spans {
         for span in all {
             if let Some(last) = united.last_mut().filter(|last| span.low < last.high) {
                 last.times = last.times.zip(span.times).map(|(a, b)| a.or(b));
+                last.is_rare &= span.is_rare;
             }
             match united.last_mut() {
                 // The same span twice. It is exact if one of the two is.
@@ -304,7 +348,8 @@ impl Spans {
                 let (low, high) = (low.clone(), high.clone());
                 let point = a.point || b.point;
                 let times = a.times.into_iter().chain(b.times).reduce(Instants::and);
-                common.push(Span { low, high, point, exact: a.exact && b.exact, times });
+                let (exact, is_rare) = (a.exact && b.exact, a.is_rare || b.is_rare);
+                common.push(Span { low, high, point, exact, is_rare, times });
             }
             if a.high <= b.high {
                 left.next();
@@ -323,6 +368,7 @@ impl Spans {
             high: last.high.clone(),
             point: false,
             exact: false,
+            is_rare: false,
             times: None,
         });
         Spans(hull.into_iter().collect())

@@ -18,10 +18,11 @@ use super::text_reader::TextReader;
 use crate::codec::digest::Hasher;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::query::eval::code::Code;
+use crate::query::eval::logic::Mode;
 use crate::query::eval::search::Function;
 use crate::query::execute::parallel::fold;
 use crate::query::plan::ChosenPlan;
-use crate::query::{EvalError, Meter, Program, Programs, QuerySource, eval};
+use crate::query::{EvalError, Meter, Program, Programs, QuerySource, eval, id_of};
 use crate::types::{Error, Result, Value};
 
 /// The name of the parameter that has the weights. No lambda can have this name.
@@ -112,11 +113,11 @@ impl ScoredWords {
             meter.next_document();
             let lambda = (subject.code(), subject.values());
             let read = |text: eval::object::Object<'_>| query.frequencies(&text, meter);
-            match eval::evaluate(lambda, ValueRef::Object(document), meter, read) {
+            match eval::evaluate(lambda, ValueRef::Object(document), (meter, Mode::Value), read) {
                 Ok(frequencies) => counts.add_text(&query, &frequencies),
+                // The query itself raises, if its filter lets the document pass.
                 Err(EvalError::Raised(_)) => {}
-                Err(EvalError::Limit(limit)) => return Err(Error::QueryLimit { limit }),
-                Err(EvalError::Cancelled) => return Err(Error::Cancelled),
+                Err(limit) => return Err(limit.on_document(id_of(document))),
             }
             Ok(())
         };

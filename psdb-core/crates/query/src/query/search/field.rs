@@ -69,7 +69,7 @@ impl SearchField {
     /// [`Error::InvalidQuery`] if `filter` is not a lambda.
     pub fn matches(&self, words: &str, any_word: bool, filter: Option<Lambda>) -> Result<Lambda> {
         let own = self.of_words("matches", words, if any_word { ", any_word=True" } else { "" });
-        let Some(Lambda { text, mut parameters, has_defaults }) = filter else { return Ok(own) };
+        let Some(Lambda { text, mut parameters, expects }) = filter else { return Ok(own) };
         if parameters.has(MODULE) {
             let reason = format!("the filter of a search cannot have a parameter '{MODULE}'");
             return Err(Error::InvalidRequest { reason });
@@ -95,7 +95,7 @@ impl SearchField {
         }
         parameters.add_all(own.parameters);
         let text = printer::print_lambda(&parameter, &Node::new(Kind::And(operands), 0));
-        Ok(Lambda { text, parameters, has_defaults })
+        Ok(Lambda { text, parameters, expects })
     }
 
     /// Returns the lambda of the BM25 score. Sort by it in descending order.

@@ -2,11 +2,11 @@
 //!
 //! | the value of a document | the index has |
 //! |---|---|
-//! | is missing or null, raises, or is a text without words | nothing |
+//! | is unknown or null, or is a text without words | nothing |
 //! | is a text, or a vector of the right length | its terms (`postings`), or its code (`codes`) |
-//! | is a text of more than 1 MiB, or a vector that is wrong or zero | its id, as *unindexed* |
+//! | raises, is a text of more than 1 MiB, or a vector that is wrong or zero | its id, as *unindexed* |
 //!
-//! Every search reads the unindexed documents, so it finds or skips them as a scan does.
+//! Every search reads the unindexed documents, so it finds them, or raises, as a scan does.
 
 #![allow(missing_docs, reason = "these items are for the other crates of PSDB, and not API")]
 
@@ -23,7 +23,9 @@ use crate::codec::key::head;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::query::eval::code::Code;
 use crate::query::eval::exception::Eval;
+use crate::query::eval::logic::Mode;
 use crate::query::eval::object::Object;
+use crate::query::index_lambda::Generation;
 use crate::query::plan::field::{Field, Missing};
 use crate::query::source::Direction;
 use crate::query::{EvalError, Lambda, Meter, Program, eval, index_lambda};
@@ -51,6 +53,7 @@ pub struct SearchIndex {
     path: FieldPath,
     /// Returns the value of a document; `None` if its lambda is not valid.
     subject: Option<Program>,
+    generation: Generation,
 }
 
 /// What an index has of one document.
@@ -145,9 +148,18 @@ impl fmt::Display for SearchKind {
 }
 
 impl SearchIndex {
-    pub fn new(name: IndexName, path: FieldPath, kind: SearchKind) -> SearchIndex {
+    pub fn new(
+        name: IndexName,
+        path: FieldPath,
+        kind: SearchKind,
+        generation: Generation,
+    ) -> SearchIndex {
         let subject = index_lambda::program(Lambda::of_path(&path).text());
-        SearchIndex { name, kind, path, subject }
+        SearchIndex { name, kind, path, subject, generation }
+    }
+
+    pub fn name(&self) -> &IndexName {
+        &self.name
     }
 
     pub fn kind(&self) -> SearchKind {
@@ -164,15 +176,19 @@ impl SearchIndex {
             SearchKind::Vector(length) => Ok(code(&value, length, codes::exact)),
             SearchKind::Signs(length) => Ok(code(&value, length, codes::signs)),
         };
-        match eval::evaluate((subject.code(), &[]), ValueRef::Object(document), &meter, take) {
+        let (lambda, document) = ((subject.code(), &[][..]), ValueRef::Object(document));
+        if self.generation == Generation::Present {
+            return eval::indexed(lambda, document, &meter, take).unwrap_or(Indexed::Unindexed);
+        }
+        match eval::evaluate(lambda, document, (&meter, Mode::Python), take) {
             Ok(indexed) => indexed,
             Err(EvalError::Raised(_)) => Indexed::Nothing,
-            Err(EvalError::Limit(_) | EvalError::Cancelled) => Indexed::Unindexed,
+            Err(_) => Indexed::Unindexed,
         }
     }
 
     /// Whether it has the value of `subject` for each document in which that is of any use.
-    fn serves(&self, subject: &Code) -> bool {
+    pub(super) fn serves(&self, subject: &Code) -> bool {
         match self.path.lambda() {
             Some(_) => self.subject.as_ref().is_some_and(|own| own.code() == subject),
             None => path_read_by(subject).is_some_and(|path| path == self.path),
@@ -209,6 +225,16 @@ impl OpenIndex {
         kind: SearchKind,
     ) -> Option<OpenIndex> {
         indexes.iter().find(|open| open.index.kind == kind && open.index.serves(subject)).cloned()
+    }
+
+    /// How many documents are unindexed.
+    pub fn unindexed(&self) -> Result<u64> {
+        let mut count = 0;
+        self.entries.visit_all((&[UNINDEXED], &[UNINDEXED + 1]), &mut |entries| {
+            count += entries.len() as u64;
+            Ok(())
+        })?;
+        Ok(count)
     }
 
     /// Calls `look` with the id of each unindexed document, in order.

@@ -4,7 +4,7 @@
 
 use crate::codec::ValueRef;
 use crate::query::Meter;
-use crate::query::eval::exception::{Eval, raised, type_error, value_error};
+use crate::query::eval::exception::{Eval, raised, value_error};
 use crate::query::eval::object::Object;
 
 /// How many elements count as one step.
@@ -61,7 +61,7 @@ impl Metric {
                 }
                 let lengths = aa.sqrt() * bb.sqrt();
                 if lengths == 0.0 {
-                    return Err(value_error("a vector of zeros has no cosine"));
+                    return Err(value_error("a vector of zeros has no cosine").into_unknown());
                 }
                 if lengths.is_finite() { (ab / lengths).clamp(-1.0, 1.0) } else { lengths }
             }
@@ -75,7 +75,9 @@ pub(in crate::query) fn elements(vector: &Object<'_>, meter: &Meter) -> Eval<Vec
     let number = |element: &Object<'_>| match element {
         Object::Float(number) => Ok(*number),
         Object::Int(number) => Ok(*number as f64),
-        other => Err(type_error(format!("a vector must have numbers, not {}", other.type_name()))),
+        other => {
+            Err(other.type_error(format!("a vector must have numbers, not {}", other.type_name())))
+        }
     };
     let room = |length: usize| {
         meter.charge((length / ELEMENTS_PER_STEP) as u64)?;
@@ -100,6 +102,8 @@ pub(in crate::query) fn elements(vector: &Object<'_>, meter: &Meter) -> Eval<Vec
             }
             Ok(numbers)
         }
-        other => Err(type_error(format!("a vector must be a list, not {}", other.type_name()))),
+        other => {
+            Err(other.type_error(format!("a vector must be a list, not {}", other.type_name())))
+        }
     }
 }

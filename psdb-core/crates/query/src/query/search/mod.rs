@@ -21,6 +21,7 @@ mod codes;
 mod field;
 pub(super) mod index;
 mod language;
+pub(super) mod lengths;
 pub(super) mod matcher;
 pub(super) mod metric;
 pub mod postings;

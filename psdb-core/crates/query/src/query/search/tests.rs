@@ -179,7 +179,7 @@ fn functions_have_these_results() {
         ("[search.dot(d.v, [2, -1]), search.distance((0, 0), d.v)]", "[2.0, 5.0]"),
         ("[search.cosine(d.v, [-6, -8]), search.cosine(d.v, d.v)]", "[-1.0, 1.0]"),
         ("search.cosine(d.v, [1])", "the vectors have 2 and 1 elements"),
-        ("search.cosine([0 * x for x in d.v], [1, 1])", "a vector of zeros has no cosine"),
+        ("search.cosine([0 * x for x in d.v], [1, 1])", "null"),
         ("search.cosine(d.v, [1e200, 1])", "too large or too small"),
         ("search.cosine(d.v, [1e-200, 0])", "too large or too small"),
         ("search.matches('fox', 'fox or -red')", "true"),

@@ -202,7 +202,7 @@ fn long_lambdas_are_compiled_and_planned_in_linear_time() {
 
 #[test]
 fn the_message_of_an_exception_is_short() {
-    for body in ["d['é' * 100000]", "float('x' * 100000)", "[].index('x' * 100000)"] {
+    for body in ["{'a': 1}['é' * 100000]", "float('x' * 100000)", "[].index('x' * 100000)"] {
         let Err(EvalError::Raised(raised)) = compile(body).evaluate(&document("{}")) else {
             panic!("{body} does not raise");
         };

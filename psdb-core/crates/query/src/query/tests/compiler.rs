@@ -93,7 +93,6 @@ fn shown(code: &Code) -> String {
         Code::Binary(operator, a, b) => {
             format!("({} {} {})", operator.symbol(), shown(a), shown(b))
         }
-        Code::NotFalse(operand) => format!("(not-false {})", shown(operand)),
         Code::And(operands) => format!("(and{})", all(operands)),
         Code::Or(operands) => format!("(or{})", all(operands)),
         Code::Compare(first, rest) => {

@@ -62,9 +62,9 @@ fn a_text_beside_a_time_is_read_as_one() {
     }
     for (body, exception) in [
         ("d.word < NOON", "ValueError"),
-        ("d.none < NOON", "TypeError"),
+        ("d.none < NOON", "null"),
         ("d.day < NOON", "TypeError"),
-        ("d.missing == NOON", "KeyError"),
+        ("d.missing < NOON", "null"),
     ] {
         assert!(value(body).contains(exception), "{body}: {}", value(body));
     }
@@ -167,7 +167,7 @@ fn a_method_of_dict_that_is_not_called_is_a_field() {
     ] {
         assert_eq!(value(body), json, "{body}");
     }
-    assert!(value("d.values").contains("KeyError"));
+    assert_eq!(value("d.values"), "null");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Proves the behavior of everything that PSDB adds to Python, on one document.
 
 use crate::codec::EncodedDocument;
-use crate::query::{EvalError, Program};
+use crate::query::{EvalError, Meter, Program};
 use crate::types::{Limits, Value};
 
 const DOCUMENT: &str = r#"{"name": "Ada", "born": "1815-12-10", "address": {"city": "London"},
@@ -12,7 +12,7 @@ fn run(body: &str) -> Result<Value, EvalError> {
     let document = EncodedDocument::from_json(DOCUMENT.as_bytes(), &Limits::DEFAULT);
     let program = Program::compile(&format!("lambda d: {body}"));
     let program = program.unwrap_or_else(|error| panic!("{body}: {error}"));
-    program.evaluate(&document.expect("a document"))
+    program.evaluate_within(&document.expect("a document"), &Meter::default().strict(true))
 }
 
 #[test]

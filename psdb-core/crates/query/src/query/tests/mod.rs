@@ -10,3 +10,4 @@ mod plan;
 mod property;
 mod python;
 mod script;
+mod unknown;

@@ -106,7 +106,7 @@ fn replicas_run_nothing_that_differs_between_them() {
     // The filter of a transaction has the time of its request.
     let verdict = |text: &str, now| {
         let bindings = sent(&Programs::default(), lambda(text), now);
-        Predicate::of_filter(text, &bindings).judge(&document())
+        Predicate::of_filter(text, &bindings, false).judge(&document())
     };
     let past = "lambda d: d.t < now.timestamp() * 1000";
     assert_eq!([NOON, Timestamp(0)].map(|now| verdict(past, now)), [Verdict::True, Verdict::False]);

@@ -1,6 +1,7 @@
 //! Proves that plans do not change answers. For random documents, lambdas and indexes, a query
 //! through indexes returns the same results as a scan, in the same order, page by page. So does the
-//! same query with its constants as parameters.
+//! same query with its constants as parameters. These queries skip errors, so that most have
+//! results. Without that, a query fails with every plan or with none.
 
 use proptest::prelude::*;
 
@@ -12,13 +13,14 @@ use crate::query::pipeline::{
 };
 use crate::query::plan::planner::choose;
 use crate::query::{
-    Aggregate, Among, Asked, Execution, Found, Meter, PlanTree, Program, Programs, Skipped,
-    candidates, count, explain, id_of, lambda,
+    Aggregate, Among, Asked, Counted, Execution, Found, Meter, PlanTree, Program, Programs,
+    Skipped, candidates, count_within, explain, id_of, lambda,
 };
 use crate::types::{DocumentId, Error, Timestamp, Value};
 
 const FIELDS: [&str; 3] = ["a", "b", "c"];
-const INDEXES: [&str; 8] = ["a", "b", "c.x", "a,b", "b,a", "c", "a,c.x,b", "c.x,a"];
+const INDEXES: [&str; 9] =
+    ["a", "b", "c.x", "a,b", "b,a", "c", "a,c.x,b", "c.x,a", "lambda d: d['a'] + 1"];
 
 fn scalar() -> impl Strategy<Value = String> {
     let fixed = [
@@ -84,7 +86,7 @@ fn field() -> impl Strategy<Value = String> {
         1 => prop::sample::select(FIELDS.to_vec()).prop_map(|f| format!("d.{f}")),
         2 => prop::sample::select(vec![
             "d['c']['x']", "d.get('c', {}).get('x')", "d.c.x", "d['c'].get('x', 1)", "d.get('a', [])",
-            "d.get('a', ['a', 1])", "(d.get('c') or {}).get('x')", "(d['c'] or {})['x']",
+            "d.get('a', ['a', 1])", "(d.get('c') or {}).get('x')", "(d['c'] or {})['x']", "(d['a'] + 1)",
         ]).prop_map(str::to_owned),
         2 => (prop::sample::select(FIELDS.to_vec()), computed()).prop_map(|(f, c)| format!("d.get('{f}', {c})")),
         3 => (prop::sample::select(FIELDS.to_vec()), computed(), "(\\['x'\\])?")
@@ -137,9 +139,10 @@ fn condition() -> impl Strategy<Value = String> {
 fn predicate() -> impl Strategy<Value = String> {
     condition().prop_recursive(3, 8, 3, |inner| {
         let many = prop::collection::vec(inner, 2..4);
-        (many, any::<bool>()).prop_map(|(parts, and)| {
+        (many, any::<bool>(), prop::bool::weighted(0.1)).prop_map(|(parts, and, not)| {
             let parts: Vec<String> = parts.into_iter().map(|part| format!("({part})")).collect();
-            parts.join(if and { " and " } else { " or " })
+            let joined = parts.join(if and { " and " } else { " or " });
+            if not { format!("not ({joined})") } else { joined }
         })
     })
 }
@@ -212,6 +215,30 @@ fn compile(text: &str) -> Program {
     Program::compile(&format!("lambda d: {text}")).unwrap_or_else(|e| panic!("{text}: {e}"))
 }
 
+fn skipping() -> Meter {
+    Meter::default().skipping_errors(true)
+}
+
+fn count(source: &Memory, filter: Option<&Program>) -> Result<Counted, Error> {
+    count_within(source, filter, &skipping())
+}
+
+/// Whether each way to ask fails without a limit, if it does not skip errors; and how many
+/// documents a count skips.
+fn failures(source: &Memory, question: &Question) -> ([bool; 3], Option<u64>) {
+    let filter = compile(&question.filter);
+    let order = question.order.as_ref().map(|(key, descending)| (compile(key), *descending));
+    let mut query = Execution::new(source.clone(), Some(filter.clone()), order, None);
+    let mut pages = std::iter::repeat_with(|| query.next_page(question.page, usize::MAX));
+    let last = pages.find(|page| !page.as_ref().is_ok_and(|page| !page.finished));
+    let failed = [
+        last.is_some_and(|page| page.is_err()),
+        count_within(source, Some(&filter), &Meter::default()).is_err(),
+        selected_within(source, &filter, &Meter::default()).is_err(),
+    ];
+    (failed, count(source, Some(&filter)).ok().map(|counted| counted.skipped.count))
+}
+
 /// The ids and keys of all results, or the error.
 fn answer(source: &Memory, question: &Question) -> Result<Vec<(String, Option<Value>)>, String> {
     answer_with(source, question, &compile)
@@ -224,7 +251,8 @@ fn answer_with(
 ) -> Result<Vec<(String, Option<Value>)>, String> {
     let order = question.order.as_ref().map(|(key, descending)| (compile(key), *descending));
     let filter = Some(compile(&question.filter));
-    let mut execution = Execution::new(source.clone(), filter, order, question.limit);
+    let mut execution =
+        Execution::new(source.clone(), filter, order, question.limit).metered(skipping());
     let mut all = Vec::new();
     loop {
         let page = execution.next_page(question.page, usize::MAX).map_err(|e| cause(&e))?;
@@ -258,7 +286,7 @@ fn answer_by_places(
         let filter = Some(compile(&question.filter));
         let page_limit = left.min(question.page as u64);
         let execution = Execution::new(source.clone(), filter, order, Some(page_limit));
-        let page = execution.after(last).next_page(usize::MAX, usize::MAX);
+        let page = execution.metered(skipping()).after(last).next_page(usize::MAX, usize::MAX);
         let found = page.map_err(|e| cause(&e))?.found;
 
         left -= found.len() as u64;
@@ -279,11 +307,19 @@ fn keys_of(plan: &PlanTree) -> Vec<Value> {
 
 /// The ids of the matches among the candidates of a change, or the error.
 fn selected(source: &Memory, filter: &Program) -> Result<Vec<DocumentId>, Error> {
-    let (among, meter) = (Among::After(None), Meter::default());
+    selected_within(source, filter, &skipping())
+}
+
+fn selected_within(
+    source: &Memory,
+    filter: &Program,
+    meter: &Meter,
+) -> Result<Vec<DocumentId>, Error> {
+    let among = Among::After(None);
     let (mut ids, mut skipped) = (Vec::new(), Skipped::default());
-    for document in candidates(source, filter, &among, &meter)? {
+    for document in candidates(source, filter, &among, meter)? {
         let document = document?;
-        if skipped.matches(Some(filter), &document, &meter)? {
+        if skipped.matches(Some(filter), &document, meter)? {
             ids.push(DocumentId::from(id_of(&document)));
         }
     }
@@ -313,7 +349,7 @@ fn groups(source: &Memory, key: &str, filter: Option<&str>) -> Result<Vec<Value>
     let (label, End::Group(grouping)) = segment.end.clone() else { panic!("it has no groups") };
 
     let part = ShardPart { segment, hidden: Vec::new(), deny_full_scan: false };
-    let mut run = part.begin(source.clone(), (&programs, &env), &Meter::default)?;
+    let mut run = part.begin(source.clone(), (&programs, &env), &skipping)?;
     let (mut reducer, mut groups) = (Reducer::new(label, grouping), Vec::new());
     loop {
         let is_finished = run.is_finished();
@@ -385,6 +421,9 @@ proptest! {
             let found = answer_by_places(&source, &question);
             prop_assert_eq!(&found, &expected, "{:?} with {:?}, by places", &question, &indexes);
 
+            let failed = failures(&source, &question);
+            prop_assert_eq!(failed, failures(&scanned, &question), "{:?} with {:?}", &question, &indexes);
+
             let recounted = count(&source, Some(&filter)).map_err(|e| e.to_string());
             prop_assert_eq!(
                 recounted.map(|c| c.count), counted.clone().map(|c| c.count),
@@ -420,6 +459,7 @@ proptest! {
                 prop_assert_eq!(&answer(source, question), &expected, "{:?}", question);
                 prop_assert_eq!(&answer_by_places(source, question), &expected, "{:?}", question);
                 prop_assert_eq!(counted(source), counted(&scanned), "{:?}", question);
+                prop_assert_eq!(failures(source, question), failures(&scanned, question), "{:?}", question);
             }
         }
     }
@@ -492,7 +532,7 @@ fn a_default_that_raises_does_so_where_the_field_is_there() {
         }
     }
     let source = Memory::new(&bodies, Some("a"));
-    assert_eq!(groups(&source, "d.get('a', d['b'])", None).map(|groups| groups.len()), Ok(1));
+    assert_eq!(groups(&source, "d.get('a', d['b'])", None).map(|groups| groups.len()), Ok(2));
 }
 
 #[test]

@@ -1,10 +1,11 @@
-//! Proves that lambdas return what CPython 3.11 returns, for cases with answers from CPython
+//! Proves that strict lambdas return what CPython 3.11 returns, for cases with answers from CPython
 //! (`scripts/regenerate-python-cases`), or that they are refused for a documented reason.
 
 use std::collections::BTreeMap;
 
 use super::parameters::Replaced;
 use crate::codec::{EncodedDocument, ValueRef};
+use crate::query::eval::logic::Mode;
 use crate::query::eval::object::{Object, repr, unicode};
 use crate::query::{EvalError, Meter, Program, Programs, eval};
 use crate::types::Limits;
@@ -46,11 +47,11 @@ fn outcome(
     match eval::evaluate(
         (program.code(), program.values()),
         ValueRef::Object(document.root()),
-        &meter,
+        (&meter, Mode::Python),
         run,
     ) {
         Ok(text) => Ok(text),
-        Err(EvalError::Raised(raised)) => Ok(format!("!{raised}")),
+        Err(EvalError::Raised(raised) | EvalError::Unknown(raised)) => Ok(format!("!{raised}")),
         Err(EvalError::Limit(reason)) => Err(reason),
         Err(EvalError::Cancelled) => unreachable!("no one cancels this meter"),
     }

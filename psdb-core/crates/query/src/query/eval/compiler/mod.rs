@@ -9,7 +9,6 @@
 
 mod modules;
 mod names;
-pub(crate) mod not_false;
 mod search;
 
 use num_traits::ToPrimitive;
@@ -26,7 +25,7 @@ use crate::query::syntax::ast::{self, Comparator, Kind, Literal, Made, Node};
 use crate::query::syntax::lexer::invalid;
 use crate::query::syntax::slots::Slots;
 use crate::types::Result;
-use not_false::{NOT_FALSE, not_false};
+pub(crate) use names::unknown_method;
 
 /// Compiles the body of a lambda whose document is called `parameter`. `slots` are the names of its
 /// parameters. Also returns how many bytes of texts were computed from constants.
@@ -55,8 +54,6 @@ struct Compiler<'t> {
     folds_calls: bool,
     /// How many expressions of these modules were constants.
     known: usize,
-    /// Whether a call of [`NOT_FALSE`] was met.
-    has_not_false: bool,
 }
 
 /// The variables of one lambda or comprehension.
@@ -73,15 +70,7 @@ type Nodes<'n> = &'n [Node];
 
 impl<'t> Compiler<'t> {
     fn new(parameter: &'t str, slots: &'t Slots, folds_calls: bool) -> Compiler<'t> {
-        Compiler {
-            parameter,
-            slots,
-            scopes: Vec::new(),
-            folded_bytes: 0,
-            folds_calls,
-            known: 0,
-            has_not_false: false,
-        }
+        Compiler { parameter, slots, scopes: Vec::new(), folded_bytes: 0, folds_calls, known: 0 }
     }
 
     fn boxed(&mut self, node: &Node) -> Result<Box<Code>> {
@@ -360,14 +349,6 @@ impl<'t> Compiler<'t> {
             && self.is_search(target)
         {
             return self.search(name, given, target.column);
-        }
-        // Only once: nested calls would copy their operands again and again.
-        if let (Kind::Name(name), [argument]) = (&function.kind, given)
-            && name == NOT_FALSE
-            && !self.is_bound(name)
-            && !std::mem::replace(&mut self.has_not_false, true)
-        {
-            return Ok(not_false(self.node(&argument.value)?, false));
         }
         let arguments = self.arguments(given)?;
 

@@ -125,3 +125,22 @@ pub(super) fn unknown_name(name: &str, parameter: &str, column: u32) -> Error {
     };
     invalid(format!("unknown name '{name}'"), column, Some(&hint))
 }
+
+/// The error for a method that no value has. The hint has Python's words for those of JavaScript.
+pub(crate) fn unknown_method(name: &str, column: u32) -> Error {
+    let hint = match name {
+        "includes" | "contains" => "write x in d[\"field\"]",
+        "length" | "size" | "len" => "write len(d[\"field\"])",
+        "some" => "write any(... for x in d[\"field\"])",
+        "every" => "write all(... for x in d[\"field\"])",
+        "map" | "filter" => "write [... for x in d[\"field\"] if ...]",
+        "has" | "hasOwnProperty" | "has_key" => "write \"field\" in d",
+        "toLowerCase" => "write lower()",
+        "toUpperCase" => "write upper()",
+        "startsWith" | "starts_with" => "write startswith()",
+        "endsWith" | "ends_with" => "write endswith()",
+        "trim" => "write strip()",
+        _ => "docs/query-language.md lists the methods",
+    };
+    invalid(format!("no value has a method '{name:.100}'"), column, Some(hint))
+}

@@ -114,7 +114,7 @@ impl<'a> Context<'a> {
 
     fn read_iso(&mut self, function: Builtin, argument: &Object<'a>) -> Eval<Object<'a>> {
         let Object::Str(text) = argument else {
-            return Err(type_error("fromisoformat: argument must be str"));
+            return Err(argument.type_error("fromisoformat: argument must be str"));
         };
         self.meter.sweep(text.len())?;
         let is_date = function == Builtin::DateFromIsoFormat;
@@ -252,7 +252,7 @@ fn exactly<'a, const N: usize>(given: Given<'a>, function: &str) -> Eval<[Object
 fn text_of<'t, 'a>(argument: &'t Object<'a>, what: &str) -> Eval<&'t Text<'a>> {
     match argument {
         Object::Str(text) => Ok(text),
-        other => Err(type_error(format!("{what} must be str, not {}", argument_kind(other)))),
+        other => Err(other.type_error(format!("{what} must be str, not {}", argument_kind(other)))),
     }
 }
 
@@ -341,7 +341,7 @@ fn delta(amounts: &[Option<Object<'_>>; 7]) -> Eval<Time> {
             Some(other) => {
                 let (unit, kind) = (UNITS[at], other.type_name());
                 let message = format!("unsupported type for timedelta {unit} component: {kind}");
-                return Err(type_error(message));
+                return Err(other.type_error(message));
             }
         };
         let length = count.saturating_mul(unit.into()).saturating_add(fraction as i128);

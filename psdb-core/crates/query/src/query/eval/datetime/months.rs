@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use super::time::Time;
 use super::{DAY, DateTime, SECOND, calendar, plus};
 use crate::query::eval::arguments::{Given, index_of};
-use crate::query::eval::exception::{Eval, raised, refused, type_error, value_error};
+use crate::query::eval::exception::{Eval, raised, refused, value_error};
 use crate::query::eval::object::Object;
 
 /// Far more years and days than lie between any two dates.
@@ -57,7 +57,11 @@ impl Relative {
                     Some(Time::DateTime(later) | Time::Date(later)),
                     Some(Time::DateTime(earlier) | Time::Date(earlier)),
                 ] => Relative::between(later, earlier),
-                _ => Err(type_error("relativedelta only diffs datetime/date")),
+                _ => {
+                    // An argument that is left out is no unknown value.
+                    let [a, b] = [&later, &earlier].map(|it| it.clone().unwrap_or(Object::Int(0)));
+                    Err(a.or_none(&b).type_error("relativedelta only diffs datetime/date"))
+                }
             };
         }
 

@@ -13,7 +13,7 @@ pub(super) mod template;
 use super::code::Part;
 use super::datetime::strftime;
 use super::datetime::time::Time;
-use super::exception::{Eval, refused, type_error, value_error};
+use super::exception::{Eval, refused, value_error};
 use super::object::integer::{Integer, work};
 use super::object::{Object, repr};
 use super::{Context, Env};
@@ -90,9 +90,8 @@ impl<'a> Context<'a> {
                     self.meter.charge(work(integer.bits(), integer.bits()))?;
                     numeric::integer(&integer, &spec, name)
                 }
-                _ => Err(type_error(format!(
-                    "unsupported format string passed to {name}.__format__"
-                ))),
+                _ => Err(value
+                    .type_error(format!("unsupported format string passed to {name}.__format__"))),
             },
         }
     }

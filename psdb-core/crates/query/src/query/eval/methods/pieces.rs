@@ -148,14 +148,14 @@ impl<'a> Context<'a> {
 
     pub(super) fn join(&mut self, separator: &str, source: &Object<'a>) -> Eval<Object<'a>> {
         if self.is_not_iterable(source) {
-            return Err(type_error("can only join an iterable"));
+            return Err(source.type_error("can only join an iterable"));
         }
         let items = self.collect(source)?;
         let mut joined = String::new();
         for (at, item) in items.iter().enumerate() {
             let Object::Str(text) = item else {
                 let kind = item.type_name();
-                return Err(type_error(format!(
+                return Err(item.type_error(format!(
                     "sequence item {at}: expected str instance, {kind} found"
                 )));
             };
@@ -175,8 +175,9 @@ impl<'a> Context<'a> {
         let string = |argument: Option<Object<'a>>, at: usize| match argument {
             Some(Object::Str(text)) => Ok(text),
             other => {
-                let kind = other.as_ref().map_or("None", argument_kind);
-                Err(type_error(format!("replace() argument {at} must be str, not {kind}")))
+                let other = other.unwrap_or(Object::None);
+                let kind = argument_kind(&other);
+                Err(other.type_error(format!("replace() argument {at} must be str, not {kind}")))
             }
         };
         let from = string(from, 1)?;
@@ -209,7 +210,7 @@ impl<'a> Context<'a> {
     ) -> Eval<Object<'a>> {
         let Object::Str(separator) = separator else {
             let kind = separator.type_name();
-            return Err(type_error(format!("must be str, not {kind}")));
+            return Err(separator.type_error(format!("must be str, not {kind}")));
         };
         if separator.is_empty() {
             return Err(value_error("empty separator"));
@@ -241,8 +242,8 @@ impl<'a> Context<'a> {
         let part = match part {
             Some(Object::Str(part)) => part,
             other => {
-                let kind = other.map_or("NoneType", |other| other.type_name());
-                return Err(type_error(format!("must be str, not {kind}")));
+                let other = other.unwrap_or(Object::None);
+                return Err(other.type_error(format!("must be str, not {}", other.type_name())));
             }
         };
 

@@ -31,7 +31,9 @@ impl<'a> Context<'a> {
                 let argument = given.one(&format!("str.{name}"))?;
                 let Object::Str(affix) = &argument else {
                     let kind = argument_kind(&argument);
-                    return Err(type_error(format!("{name}() argument must be str, not {kind}")));
+                    return Err(
+                        argument.type_error(format!("{name}() argument must be str, not {kind}"))
+                    );
                 };
                 let cut = match method {
                     Method::RemovePrefix => text.strip_prefix(&**affix),
@@ -141,7 +143,7 @@ impl<'a> Context<'a> {
                 for affix in affixes.iter() {
                     let Object::Str(affix) = affix else {
                         let kind = affix.type_name();
-                        return Err(type_error(format!(
+                        return Err(affix.type_error(format!(
                             "tuple for {name} must only contain str, not {kind}"
                         )));
                     };
@@ -154,7 +156,7 @@ impl<'a> Context<'a> {
             }
             other => {
                 let kind = other.type_name();
-                Err(type_error(format!(
+                Err(other.type_error(format!(
                     "{name} first arg must be str or a tuple of str, not {kind}"
                 )))
             }

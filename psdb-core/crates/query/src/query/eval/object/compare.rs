@@ -17,7 +17,7 @@ use num_traits::FromPrimitive;
 
 use super::integer::Integer;
 use super::{Object, Shows, View};
-use crate::query::eval::exception::{Eval, EvalError, refused, type_error};
+use crate::query::eval::exception::{Eval, EvalError, refused};
 use crate::query::eval::meter::Meter;
 use crate::query::syntax::ast::Comparator;
 use crate::types::compare_int_float;
@@ -332,7 +332,7 @@ fn order<'a>(
         (Object::List(_) | Object::Array(_), Object::List(_) | Object::Array(_))
         | (Object::Tuple(_), Object::Tuple(_)) => compare_sequences(a, b, comparator, meter),
         (Object::Time(a), Object::Time(b)) => a.order(comparator, b).map(Some),
-        _ => Err(type_error(format!(
+        _ => Err(a.or_none(b).type_error(format!(
             "'{}' not supported between instances of '{}' and '{}'",
             comparator.symbol(),
             a.type_name(),

@@ -14,10 +14,9 @@
 //!
 //! The whole filter runs on every document that the plan yields. So a plan can only save work, and
 //! cannot change the answer. The `select` lambda runs as soon as a document matches, before the
-//! limit applies: a document on which it raises does not use up a place among the results.
+//! limit applies: a document that is skipped does not use up a place among the results.
 //!
-//! A document on which a lambda raises does not match. It is counted, and the first one in `_id`
-//! order is reported. With an index, only the documents that are read can be counted.
+//! A document on which a lambda raises ends the query, unless its meter skips errors (`skipped`).
 //!
 //! Invariants:
 //! 1. A page ends at its limits, but it has at least one result if there is one.
@@ -40,6 +39,7 @@ use super::ordered_ids::{NextDocuments, OrderedIds};
 use super::parallel::{Sifted, fold};
 use super::prefetch::{AtHand, DOCUMENTS_AT_ONCE, Prefetch};
 use super::resume::PageStart;
+use super::skipped::Skipped;
 use super::spilled::{self, SpilledResults};
 use super::time_order_scan::TimeOrderScan;
 use super::top_k::{RankedResult, TopK};
@@ -51,7 +51,7 @@ use crate::query::plan::ranges::IndexRanges;
 use crate::query::plan::{ChosenPlan, Plan};
 use crate::query::source::QuerySource;
 use crate::query::spill::{Runs, Sorter};
-use crate::query::{Asked, EvalError, Meter, Program};
+use crate::query::{Asked, Meter, Program};
 use crate::types::{DocumentId, Error, Result, Value};
 
 /// About how many bytes a waiting result takes besides its values.
@@ -59,17 +59,6 @@ const RESULT_OVERHEAD: u64 = 96;
 
 /// A sort for more results than these expects to spill.
 const MAX_TOP_RESULTS: u64 = 1_000;
-
-/// The documents on which a lambda raised, and which therefore do not match.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Skipped {
-    /// How many there are so far.
-    pub count: u64,
-    /// The first of them in `_id` order, and the exception, such as `KeyError: 'age'`.
-    pub first: Option<(DocumentId, String)>,
-    /// Whether such a document ends the query with an error instead.
-    pub(crate) strict: bool,
-}
 
 /// One result of a query.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,7 +88,7 @@ pub struct Results {
 pub struct Counted {
     /// How many documents match.
     pub count: u64,
-    /// Documents on which the lambda raised.
+    /// The documents that were skipped.
     pub skipped: Skipped,
 }
 
@@ -112,6 +101,7 @@ pub struct Execution<S: QuerySource> {
     /// How many results may still be returned.
     remaining: u64,
     skipped: Skipped,
+    is_strict: bool,
     meter: Meter,
     state: ExecutorPhase,
     /// The plan that took the place of the chosen one, which needed too much memory or
@@ -165,74 +155,11 @@ impl Found {
     }
 }
 
-impl Skipped {
-    /// No documents yet. With `strict`, the first one on which a lambda raises is an error.
-    pub(crate) fn new(strict: bool) -> Skipped {
-        Skipped { strict, ..Skipped::default() }
-    }
-
-    fn add(&mut self, document: ObjectRef<'_>, raised: &dyn std::fmt::Display) {
-        self.count += 1;
-        let id = id_of(document);
-        if self.first.as_ref().is_none_or(|(first, _)| id < first.as_str()) {
-            self.first = Some((DocumentId::from(id), raised.to_string()));
-        }
-    }
-
-    /// Adds the documents that another part of the same scan has skipped.
-    pub(crate) fn join(&mut self, later: Skipped) {
-        self.count += later.count;
-        self.first = self.first.take().or(later.first);
-    }
-
-    /// The value in `evaluated`. Returns `None` for a document that is skipped.
-    pub(crate) fn value<'d, T>(
-        &mut self,
-        document: impl Into<ObjectRef<'d>>,
-        evaluated: Result<T, EvalError>,
-    ) -> Result<Option<T>> {
-        let document = document.into();
-        match evaluated {
-            Ok(value) => Ok(Some(value)),
-            Err(EvalError::Raised(raised)) if self.strict => {
-                let id = DocumentId::from(id_of(document));
-                Err(Error::LambdaRaised { id, raised: raised.to_string() })
-            }
-            Err(EvalError::Raised(raised)) => {
-                self.add(document, &raised);
-                Ok(None)
-            }
-            Err(EvalError::Limit(limit)) => Err(Error::QueryLimit { limit }),
-            Err(EvalError::Cancelled) => Err(Error::Cancelled),
-        }
-    }
-
-    /// Whether `filter` is true of `document`. Every document matches if there is no filter.
-    #[inline]
-    pub fn matches<'d>(
-        &mut self,
-        filter: Option<&Program>,
-        document: impl Into<ObjectRef<'d>>,
-        meter: &Meter,
-    ) -> Result<bool> {
-        let Some(filter) = filter else { return Ok(true) };
-        let document = document.into();
-        match filter.matches_within(document, meter) {
-            Ok(matches) => Ok(matches),
-            Err(EvalError::Limit(limit)) if meter.skips_costly() => {
-                self.add(document, &format_args!("QueryLimit: {limit}"));
-                Ok(false)
-            }
-            failed => Ok(self.value(document, failed)?.unwrap_or(false)),
-        }
-    }
-}
-
 /// Counts the documents that match `filter`, or all of them.
 ///
 /// # Errors
 ///
-/// [`Error::QueryLimit`] when the evaluation exceeds a limit.
+/// [`Error::QueryLimit`] when the evaluation exceeds a limit, and [`Error::LambdaRaised`].
 pub fn count<S: QuerySource>(source: &S, filter: Option<&Program>) -> Result<Counted> {
     count_within(source, filter, &Meter::default())
 }
@@ -296,6 +223,7 @@ impl<S: QuerySource> Execution<S> {
             after,
             remaining,
             skipped,
+            is_strict: false,
             meter,
             state,
             second_plan,
@@ -324,17 +252,17 @@ impl<S: QuerySource> Execution<S> {
         self
     }
 
-    /// If `strict`, the query ends with an error when a lambda raises.
+    /// If `strict`, the lambdas are evaluated as in Python, and on every document.
     #[must_use]
     pub fn strict(mut self, strict: bool) -> Self {
-        self.skipped.strict = strict;
+        (self.is_strict, self.meter) = (strict, self.meter.strict(strict));
         self
     }
 
     /// Runs the query within these budgets.
     #[must_use]
     pub fn metered(mut self, meter: Meter) -> Self {
-        self.meter = meter;
+        self.meter = meter.strict(self.is_strict);
         self
     }
 
@@ -358,8 +286,8 @@ impl<S: QuerySource> Execution<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::QueryLimit`] when the evaluation exceeds a limit, and [`Error::LambdaRaised`] if
-    /// the query is strict. The query cannot continue after an error.
+    /// [`Error::QueryLimit`] when the evaluation exceeds a limit, and [`Error::LambdaRaised`].
+    /// The query cannot continue after an error.
     pub fn next_page(&mut self, max_documents: usize, max_bytes: usize) -> Result<Results> {
         if matches!(self.state, ExecutorPhase::NotStarted) {
             self.state = self.begin()?;
@@ -428,7 +356,7 @@ impl<S: QuerySource> Execution<S> {
             filter: self.lambdas.filter.as_ref(),
             order: self.lambdas.order.as_ref().map(|(key, descending)| (key, *descending)),
             limit: Some(self.remaining).filter(|limit| *limit < u64::MAX),
-            strict: self.skipped.strict,
+            strict: self.is_strict,
             count_only: false,
             meter: Some(&self.meter),
         }
@@ -458,7 +386,7 @@ impl<S: QuerySource> Execution<S> {
             begun => return begun,
         };
 
-        self.skipped = Skipped::new(self.skipped.strict);
+        self.skipped = Skipped::default();
         let Some(plan) = in_order_of_index(&self.source, self.plan_request())? else {
             let Some(env) = self.env.clone().filter(|_| is_top_k) else { return Err(refused) };
             return self.sort_all(&choose(&self.source, self.plan_request())?, &env);
@@ -502,12 +430,12 @@ impl<S: QuerySource> Execution<S> {
 
     /// Sorts the results among all documents that the plan yields, however many they are.
     fn sort_all(&mut self, chosen: &ChosenPlan, env: &Env) -> Result<ExecutorPhase> {
-        let (lambdas, strict) = (&self.lambdas, self.skipped.strict);
+        let lambdas = &self.lambdas;
         let (limit, descending) = (Some(self.remaining), lambdas.is_descending());
         let after = self.after.as_ref();
         let after = after.map(|(key, id)| spilled::place(key.as_ref(), descending, id.as_str()));
 
-        let begin = || (Sorter::new(env, limit), Skipped::new(strict));
+        let begin = || (Sorter::new(env, limit), Skipped::default());
         let plan = (chosen, lambdas.filter.as_ref());
         let parts =
             fold(&self.source, plan, &self.meter, begin, |(all, skipped), document, meter| {
@@ -564,10 +492,10 @@ impl<S: QuerySource> Execution<S> {
     /// The first results among all documents. Only documents that may be among them are copied.
     fn first_of_scan(&mut self, chosen: &ChosenPlan) -> Result<VecDeque<Found>> {
         let (lambdas, after) = (&self.lambdas, self.after.as_ref());
-        let (limit, strict) = (self.remaining, self.skipped.strict);
+        let limit = self.remaining;
         let descending = lambdas.is_descending();
 
-        let begin = || (TopK::new(limit), Skipped::new(strict));
+        let begin = || (TopK::new(limit), Skipped::default());
         let plan = (chosen, lambdas.filter.as_ref());
         let parts =
             fold(&self.source, plan, &self.meter, begin, |(best, skipped), document, meter| {
@@ -779,14 +707,18 @@ impl Lambdas {
             return Ok(None);
         }
 
-        let mut value =
-            |program: &Program| skipped.value(document, program.evaluate_noted(document, meter));
+        let mut value = |program: &Program| {
+            skipped.value(document, program.evaluate_noted(document, meter), meter)
+        };
 
         let mut key = None;
         let mut selected = None;
-        if let Some((program, _)) = &self.order {
-            let Some((found, times)) = value(program)? else { return Ok(None) };
-            let found = times.keyed(found);
+        if let Some((program, descending)) = &self.order {
+            let found = match value(program)? {
+                None => return Ok(None),
+                Some((Value::Null, _)) => program.unknown_key(*descending),
+                Some((found, times)) => times.keyed(found),
+            };
             meter.keep(size(&found));
             key = Some(found);
         }

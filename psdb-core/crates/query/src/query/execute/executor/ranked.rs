@@ -40,6 +40,8 @@ struct Stream<'r> {
     floor: f64,
     /// Whether no other document can be a result. Otherwise the others have a score of 0.
     is_complete: bool,
+    /// Whether the others are results after all, whose keys are unknown: they have no vector.
+    omits_unknown: bool,
 }
 
 /// The results so far.
@@ -64,11 +66,11 @@ impl<S: QuerySource> Execution<S> {
         let streams = ranking.parts.iter().map(|part| self.stream(part, ranking, among.clone()));
         let Some(streams) = streams.collect::<Option<Vec<_>>>() else { return Ok(None) };
 
-        let (best, skipped) = (TopK::new(self.remaining), Skipped::new(self.skipped.strict));
+        let (best, skipped) = (TopK::new(self.remaining), Skipped::default());
         let mut reading =
             Reading { query: self, best, skipped, read: BTreeSet::new(), read_bytes: 0 };
         let is_done = match ranking.candidates {
-            Some(count) => reading.approximate(ranking, streams, count).map(|()| true)?,
+            Some(count) => reading.approximate((ranking, chosen), streams, count).map(|()| true)?,
             None => reading.exact((ranking, chosen), streams)?,
         };
 
@@ -111,7 +113,8 @@ impl<S: QuerySource> Execution<S> {
             }
             _ => return None,
         };
-        Some(Stream { candidates, head: None, floor: *floor, is_complete })
+        let omits_unknown = probe.is_some() && !floor.is_finite();
+        Some(Stream { candidates, head: None, floor: *floor, is_complete, omits_unknown })
     }
 }
 
@@ -144,18 +147,23 @@ impl<S: QuerySource> Reading<'_, S> {
             let is_cut =
                 is_planted(PlantedBug::FilterAfterLimit) && self.read.len() as u64 >= *remaining;
             let first_id = if is_planted(PlantedBug::TieByCandidate) { "\u{10ffff}" } else { "" };
-            if streams.iter().any(|it| it.head.is_none() && it.is_complete)
-                || !self.may_take(key, first_id)
-                || is_cut
-            {
+            let is_over = |stream: &Stream<'_>| stream.head.is_none() && stream.is_complete;
+            if streams.iter().any(|stream| is_over(stream) && !stream.omits_unknown) || is_cut {
+                return Ok(true);
+            }
+            if streams.iter().any(is_over) {
+                return self.read_unknown(chosen).map(|()| true);
+            }
+            let key = Value::Float(key);
+            if !self.may_take(&key, first_id) {
                 return Ok(true);
             }
             if streams.iter().all(|stream| stream.head.is_none()) {
-                return self.read_unscored(chosen, key).map(|()| true);
+                return self.read_unscored(chosen, &key).map(|()| true);
             }
 
             if let Some((_, id)) = streams[turn].head.take() {
-                if self.may_take(key, id.as_str()) {
+                if self.may_take(&key, id.as_str()) {
                     self.read_once(id)?;
                 }
                 streams[turn].advance(meter)?;
@@ -167,24 +175,34 @@ impl<S: QuerySource> Reading<'_, S> {
     /// Reads the candidates until `count` of them have passed the filter.
     fn approximate(
         &mut self,
-        ranking: &Ranking,
+        (ranking, chosen): (&Ranking, &ChosenPlan),
         mut streams: Vec<Stream<'_>>,
         count: u64,
     ) -> Result<()> {
         let Execution { meter, remaining, .. } = self.query;
-        ranking.parts[0].index.visit_unindexed(meter, &mut |id| self.read(id).map(drop))?;
+        ranking.parts[0].index.visit_unindexed(meter, &mut |id| self.read_once(id.into()))?;
         let mut left = count.max(*remaining);
         while left > 0
             && let Some((_, id)) = streams[0].candidates.next(meter)?
         {
             left -= u64::from(self.read(id.as_str())?);
+            self.read.insert(id);
         }
-        Ok(())
+        if left == 0 { Ok(()) } else { self.read_unknown(chosen) }
     }
 
-    /// Reads documents that no index has named. All of them have this key.
-    fn read_unscored(&mut self, chosen: &ChosenPlan, key: f64) -> Result<()> {
+    /// Fills the places that are left with documents that have no vector.
+    fn read_unknown(&mut self, chosen: &ChosenPlan) -> Result<()> {
+        let Some((key, descending)) = &self.query.lambdas.order else { return Ok(()) };
+        self.read_unscored(chosen, &key.unknown_key(*descending))
+    }
+
+    /// Reads documents that no index has named. None of them has a better key than this.
+    fn read_unscored(&mut self, chosen: &ChosenPlan, key: &Value) -> Result<()> {
         let Execution { source, meter, .. } = self.query;
+        if !self.may_take(key, "") {
+            return Ok(());
+        }
         meter.expect(chosen.documents)?;
         for document in in_id_order(source, chosen.clone(), None, meter)? {
             let document = document?;
@@ -199,8 +217,8 @@ impl<S: QuerySource> Reading<'_, S> {
         Ok(())
     }
 
-    fn may_take(&self, key: f64, id: &str) -> bool {
-        self.best.has_room_at(&Value::Float(key), id)
+    fn may_take(&self, key: &Value, id: &str) -> bool {
+        self.best.has_room_at(key, id)
     }
 
     fn read_once(&mut self, id: DocumentId) -> Result<()> {

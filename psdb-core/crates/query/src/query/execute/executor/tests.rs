@@ -1,5 +1,5 @@
 //! Proves that a query returns the same documents with and without an index, in pages of any size,
-//! and that documents on which a lambda raises are counted.
+//! and that a document on which a lambda raises ends it, or is counted.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,16 +9,16 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{Execution, ExecutorPhase, count};
-use crate::codec::entry::IndexedFields;
+use super::{Execution, ExecutorPhase, count, count_within};
 use crate::codec::{EncodedDocument, Metadata};
+use crate::query::index_lambda::{self, Generation};
 use crate::query::limits::MEMORY_BYTES;
 use crate::query::plan::point;
 use crate::query::{
     Asked, Brief, Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Meter, Program,
     Programs, QuerySource, SourceIndex,
 };
-use crate::types::{DocumentId, IndexName, Limits, Result, Timestamp};
+use crate::types::{DocumentId, FieldPath, IndexName, Limits, Result, Timestamp};
 
 /// Documents in memory, with indexes.
 #[derive(Clone, Default)]
@@ -52,7 +52,14 @@ impl Memory {
 
         let indexes = indexed.into_iter().flat_map(|all| all.split(';'));
         let indexes = indexes.map(|fields| {
-            let indexed = Arc::new(IndexedFields::new(fields.split(',')));
+            let stored = |field: &str| match field {
+                _ if FieldPath::is_lambda(field) => {
+                    index_lambda::path(field).expect(field).to_definition()
+                }
+                _ => field.to_owned(),
+            };
+            let paths: Vec<_> = fields.split(',').map(stored).collect();
+            let indexed = Arc::new(index_lambda::fields(&paths, Generation::Present));
 
             let entry = |(id, document): (&DocumentId, &EncodedDocument)| {
                 let entries = indexed.entries(id, document);
@@ -155,10 +162,15 @@ fn compile(text: &str) -> Program {
     Program::compile(text).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
+fn skipping() -> Meter {
+    Meter::default().skipping_errors(true)
+}
+
 /// The ids of all results, in their order, read in pages of `page` documents.
 fn ids(source: &Memory, filter: &str, order: Option<(&str, bool)>, page: usize) -> Vec<String> {
     let order = order.map(|(key, descending)| (compile(key), descending));
-    let mut execution = Execution::new(source.clone(), Some(compile(filter)), order, None);
+    let mut execution =
+        Execution::new(source.clone(), Some(compile(filter)), order, None).metered(skipping());
 
     let mut ids = Vec::new();
     loop {
@@ -255,7 +267,7 @@ proptest! {
 
         let program = compile(&filter);
         for source in [&plain, &indexed] {
-            let counted = count(source, Some(&program)).expect("no limit is passed");
+            let counted = count_within(source, Some(&program), &skipping()).expect("no limit is passed");
             prop_assert_eq!(counted.count, expected.len() as u64, "{}", &filter);
         }
     }
@@ -285,8 +297,9 @@ proptest! {
         let filter = filter.expect("a lambda");
         let asked = Asked { filter: Some(&filter), limit, ..Asked::default() };
 
-        let brief = Brief { asked, after: None, deny_full_scan: false, is_count: false };
-        let planned = Execution::of(source.clone(), &asked).next_page(100, usize::MAX).unwrap();
+        let brief = Brief { asked, after: None, deny_full_scan: false, is_count: false, skips_errors: true };
+        let mut planned = Execution::of(source.clone(), &asked).metered(skipping());
+        let planned = planned.next_page(100, usize::MAX).unwrap();
         if let Some(answer) = brief.run(source.clone()).transpose().unwrap() {
             prop_assert_eq!((answer.found, answer.skipped), (planned.found, planned.skipped));
         }
@@ -318,17 +331,17 @@ fn people() -> Vec<String> {
 }
 
 #[test]
-fn documents_that_raise_are_counted_and_the_first_is_named() {
-    let source = Memory::new(&people(), None);
-    let counted = count(&source, Some(&compile("lambda d: d['age'] > 10"))).expect("counts");
-    assert_eq!((counted.count, counted.skipped.count), (2, 2));
-    let (id, raised) = counted.skipped.first.expect("there is one");
-    assert_eq!(id, DocumentId::from("001"));
-    assert_eq!(raised, "TypeError: '>' not supported between instances of 'NoneType' and 'int'");
+fn a_document_that_raises_ends_the_query_or_is_counted() {
+    let filter = compile("lambda d: 36 // (d['age'] - 36) < 0");
+    for indexes in [None, Some("age")] {
+        let source = Memory::new(&people(), indexes).with_inflated_count();
+        let error = count(&source, Some(&filter)).expect_err("two documents raise").to_string();
+        assert!(error.starts_with("on document '000' the lambda raised ZeroDivision"), "{error}");
 
-    let counted = count(&source, Some(&compile("lambda d: d['age']"))).expect("counts");
-    let (id, raised) = counted.skipped.first.expect("there is one");
-    assert_eq!((id.as_str(), raised.as_str()), ("002", "KeyError: 'age'"));
+        let counted = count_within(&source, Some(&filter), &skipping()).expect("counts");
+        assert_eq!((counted.count, counted.skipped.count), (1, 2));
+        assert_eq!(counted.skipped.first.expect("there is one").0, DocumentId::from("000"));
+    }
 }
 
 #[test]
@@ -351,7 +364,7 @@ fn what_is_not_kept_takes_no_memory_from_the_others() {
         let order = Some((compile("lambda d: d['a']"), false));
         let execution = Execution::new(source, None, order, Some(1));
         let select = compile("lambda d: len(d['a'] * 660) / 0");
-        let page = execution.selecting(Some(select)).next_page(10, usize::MAX);
+        let page = execution.selecting(Some(select)).metered(skipping()).next_page(10, usize::MAX);
         let page = page.expect("each document takes less than the limit");
         assert_eq!((page.found.len(), page.skipped.count), (0, 20));
     }
@@ -430,7 +443,6 @@ fn an_index_sorts_what_does_not_fit_into_memory() {
             let id = |found: &super::Found| found.document.get("_id").map(|id| format!("{id:?}"));
             found.extend(page.found.iter().filter_map(id));
             if page.finished {
-                assert_eq!(page.skipped.count, 9, "documents without the field are counted");
                 break;
             }
         }

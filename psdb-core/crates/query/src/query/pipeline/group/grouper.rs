@@ -42,7 +42,6 @@ struct Adding<'a> {
     measure: &'a Measure,
     row: Row<'a>,
     place: Place<'a>,
-    keeps_nulls: bool,
     meter: &'a Meter,
 }
 
@@ -81,7 +80,7 @@ impl Grouper {
             known => self.begin(grouping, (place, row), known, meter)?,
         };
 
-        let (keys_bytes, keeps_nulls) = (self.key.len(), grouping.keeps_nulls);
+        let keys_bytes = self.key.len();
         let mut raised = None;
         let partials = self.heads[position].partials.iter_mut();
         for ((measure, partial), number) in grouping.measures.iter().zip(partials).zip(1..) {
@@ -98,11 +97,7 @@ impl Grouper {
             }
             self.key.truncate(keys_bytes);
             self.key.push(number);
-            match (Adding { measure, row, place, keeps_nulls, meter }).add(
-                partial,
-                &mut self.key,
-                sorter,
-            ) {
+            match (Adding { measure, row, place, meter }).add(partial, &mut self.key, sorter) {
                 Ok(bytes) => self.bytes = self.bytes.saturating_add_signed(bytes),
                 Err(Stop::Raised(exception)) => raised = raised.or(Some(exception)),
                 failed => return failed.map(drop),
@@ -129,13 +124,6 @@ impl Grouper {
         place.write(&mut first);
         if let Some(position) = known.filter(|position| self.heads[*position].first < first) {
             return Ok(position);
-        }
-
-        // A row for which every aggregate raises is in no such group.
-        if grouping.keeps_nulls {
-            let check = |measure| Adding { measure, row, place, keeps_nulls: true, meter }.check();
-            let checks = grouping.measures.iter().map(check);
-            checks.reduce(|a, b| a.or_else(|raised| b.or(Err(raised)))).transpose()?;
         }
 
         let keys =
@@ -210,16 +198,7 @@ impl<'a> Adding<'a> {
         let Some(call) = &self.measure.value else {
             return Ok(Some(Computed::Part(self.row.value)));
         };
-        let (row, meter) = (self.row.value, self.meter);
-        if self.keeps_nulls { Ok(Some(call.on(row, meter)?)) } else { call.present(row, meter) }
-    }
-
-    /// Returns the exception that adding the row would raise.
-    fn check(&self) -> Flow {
-        match (self.value()?, self.measure.kind) {
-            (Some(value), Kind::Sum | Kind::Average) => number(value).map(drop),
-            _ => Ok(()),
-        }
+        call.present(self.row.value, self.meter)
     }
 
     /// Adds the row. `key` has the beginning of the aggregate's records. Returns by how many bytes
@@ -234,17 +213,17 @@ impl<'a> Adding<'a> {
         let Some(value) = self.value()? else { return Ok(0) };
         let mut grown = 0;
         match &mut partial.state {
-            AggregateState::Sum(sum) => match number(value)? {
+            AggregateState::Sum(sum) => match number(value, self.measure)? {
                 Number::Int(number) => sum.add_int(number),
                 Number::Float(number) => sum.add_float(number),
             },
             AggregateState::Moments(sums) => {
-                let number = number(value)?.float();
+                let number = number(value, self.measure)?.float();
                 sums[0].add_float(number);
                 sums[1].add_product(number, number);
             }
             AggregateState::Numbers(numbers) => {
-                numbers.push(ordered(number(value)?.float()));
+                numbers.push(ordered(number(value, self.measure)?.float()));
                 grown = NUMBER_BYTES;
             }
             AggregateState::Extreme(best) => {

@@ -138,9 +138,6 @@ impl Reducer {
             self.grouping.measures.iter().zip(partials).zip(&mut self.items)
         {
             let items = std::mem::take(items);
-            if self.grouping.keeps_nulls && partial.count == 0 {
-                continue;
-            }
             let value = finish(measure.kind, partial, items);
             if matches!(value, Value::Float(number) if !number.is_finite()) {
                 return Err(overflow(&of_group(&keys)));

@@ -189,11 +189,13 @@ fn write_argument(
     let Some(computed) = computed else { return Ok(()) };
 
     let value = match measure.kind {
-        Kind::Sum | Kind::Average | Kind::Stddev | Kind::Percentile(_) => match number(computed)? {
-            // A sum of these never leaves 128 bits, so each can be subtracted again.
-            Number::Int(number) if !is_large(number) => Value::Int(number),
-            number => Value::Float(number.float()),
-        },
+        Kind::Sum | Kind::Average | Kind::Stddev | Kind::Percentile(_) => {
+            match number(computed, measure)? {
+                // A sum of these never leaves 128 bits, so each can be subtracted again.
+                Number::Int(number) if !is_large(number) => Value::Int(number),
+                number => Value::Float(number.float()),
+            }
+        }
         Kind::Min | Kind::Max => {
             computed.write_key(key);
             computed.into_value()

@@ -1,0 +1,109 @@
+//! Proves each sentence of "Missing fields and errors" in `docs/query-language.md` that is about
+//! one lambda and one document.
+
+use crate::codec::EncodedDocument;
+use crate::query::{EvalError, Meter, Program};
+use crate::types::Limits;
+
+const DOCUMENT: &str =
+    r#"{"one": 1, "nil": null, "text": "a", "items": [{"n": 9}, {"m": 1}], "inner": {}}"#;
+
+/// Runs each line, which is the body of a lambda, `=>`, and the beginning of its outcome.
+fn check(lines: &str, run: impl Fn(&Program, &EncodedDocument) -> Result<String, EvalError>) {
+    let document = EncodedDocument::from_json(DOCUMENT.as_bytes(), &Limits::DEFAULT).unwrap();
+    for line in lines.lines() {
+        let (body, expected) = line.trim().split_once(" => ").expect(line);
+        let program = Program::compile(&format!("lambda d: {body}")).expect(body);
+        let outcome = run(&program, &document).unwrap_or_else(|error| match error {
+            EvalError::Raised(raised) => raised.to_string(),
+            other => panic!("{body}: {other:?}"),
+        });
+        assert!(outcome.starts_with(expected), "{body}: {outcome}");
+    }
+}
+
+fn filter(lines: &str, meter: fn() -> Meter) {
+    check(lines, |it, document| Ok(it.matches_within(document, &meter())?.to_string()));
+}
+
+#[test]
+fn unknown_does_not_match_and_has_three_values() {
+    let lines = "d.x > 1 => false
+        not d.x > 1 => false
+        d.nil > 1 => false
+        not d.nil['a'] == 1 => false
+        d.inner.x.y == 1 => false
+        d.x == 1 or d.one == 1 => true
+        d.one == 1 or d.x == 1 => true
+        not (d.x > 1 and d.one == 2) => true
+        not (d.x > 1 or d.one == 2) => false
+        not d.x < d.one < 0 => true
+        any(i.m == 1 for i in d['items']) => true
+        all(i.n > 1 for i in d['items']) => false
+        not all(i.n > 1 for i in d['items']) => false
+        not all(i.m > 1 for i in d['items']) => true
+        len([i for i in d['items'] if i.n > 1]) == 1 => true
+        (d.x or 'b') == 'b' => true";
+    filter(lines, Meter::default);
+}
+
+#[test]
+fn a_filter_raises_where_none_would_match() {
+    let lines = r#"not d.x => KeyError: 'x'; write d.get("x") to take a missing field as None, or "x" in d and
+        d.x != 'ada' => KeyError: 'x'
+        d.x is None => KeyError: 'x'
+        d.inner.x not in [1] => KeyError: 'x'; write d["inner"].get("x")
+        not d.x and d.one == 2 => false
+        not d.x or d.one == 1 => true
+        'x' in d and not d.x => false
+        not d.get('x') => true
+        not d.nil => true"#;
+    filter(lines, Meter::default);
+}
+
+#[test]
+fn an_exception_counts_only_if_the_document_could_match() {
+    let lines = "d.text > 1 => TypeError: '>' not supported between instances of 'str' and 'int' (d[\"text\"] is a str)
+        d.text > 1 and d.one == 1 => TypeError
+        d.text > 1 and d.one == 2 => false
+        d.text > 1 and d.x == 2 => false
+        d.text > 1 or d.one == 1 => true
+        d.text > 1 or d.one == 2 => TypeError
+        not (d.text > 1 and d.one == 2) => true
+        any(v > 0 for v in [d.text, d.one]) => true
+        {'b': 1}[d.text] == 1 => KeyError: 'a'
+        d['items'][5] == 1 => IndexError";
+    filter(lines, Meter::default);
+}
+
+#[test]
+fn the_cure_suits_documents_without_the_field() {
+    let lines = r#"d.one.lower() => AttributeError: 'int' object has no attribute 'lower' (d["one"] is an int); write str(d["one"]) for its text, or filter with type(d.get("one")) is not int
+        type(d.get("x")) is not int => true
+        type((d.get("x") or {}).get("y")) is not int => true"#;
+    filter(lines, Meter::default);
+}
+
+#[test]
+fn a_strict_lambda_is_that_of_python() {
+    let lines = "d.x > 1 => KeyError: 'x'
+        d.nil > 1 => TypeError
+        d.x == 1 or d.one == 1 => KeyError: 'x'
+        d.one == 1 or d.x == 1 => true";
+    filter(lines, || Meter::default().strict(true));
+}
+
+#[test]
+fn a_value_that_is_unknown_is_null() {
+    let lines = r#"d.x => null
+        d.x + 1 => null
+        d.nil.lower() => null
+        d.x > 1 => null
+        [d.x, d.one] => [null,1]
+        {'a': d.x * 2, 'b': [i.n for i in d['items']]} => {"a":null,"b":[9,null]}
+        d.x or '' => ""
+        'yes' if d.x else 'no' => "no"
+        search.cosine([0, 0 * d.one], [1, 2]) => null
+        d.text + 1 => TypeError"#;
+    check(lines, |it, document| Ok(it.evaluate(document)?.to_json().replace(' ', "")));
+}
