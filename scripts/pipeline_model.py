@@ -1,7 +1,8 @@
 """What docs/pipelines.md says that a pipeline returns, in plain Python.
 
 A step is a pair of its kind and its arguments, such as `("limit", [3])`. Each method of `Model` is
-one kind. Lambdas are texts, which CPython evaluates.
+one kind. Lambdas are texts, which `lambda_model` evaluates. It counts the results that raise, as
+`skip_errors` does. Without that option, a pipeline fails if there is one.
 
 Not modelled: `sample`, `into`, files, limits, times, and the order of objects with several fields.
 """
@@ -10,9 +11,11 @@ import copy
 import functools
 import itertools
 import statistics
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from fractions import Fraction
 from typing import Any
+
+import lambda_model
 
 Step = tuple[str, list[Any]]
 # A lambda, and whether its largest value comes first.
@@ -24,19 +27,28 @@ NAMES: dict[str, Any] = {}
 
 
 @functools.cache
-def function(source: str) -> Callable[[Any], Any]:
-    compiled: Callable[[Any], Any] = eval(source, NAMES)
-    return compiled
+def parsed(source: str) -> Callable[[Any], Any]:
+    return lambda_model.of_text(source, NAMES)
 
 
-def optional(source: str, result: Any) -> Any:
-    """The value of a lambda; null for a missing field."""
-    try:
-        return function(source)(result)
-    except KeyError as error:
-        if not isinstance(error.args[0], str):
-            raise
-        return None
+def value_of(source: str, result: Any) -> Any:
+    return lambda_model.value(parsed(source), lambda_model.stored(result))
+
+
+def comparable(value: Any, field: str) -> Any:
+    """A whole number is joined with the `_id` that has its digits."""
+    is_whole = type(value) is int or type(value) is float and value.is_integer()
+    return str(int(value)) if field == "_id" and is_whole else value
+
+
+def is_key(value: Any, field: str, other: dict[str, Any]) -> bool:
+    """Whether the key of a join equals a field of the other document."""
+    return bool(other.get(field) == comparable(value, field))
+
+
+def kinds(values: Iterable[Any], field: str) -> set[int]:
+    """The kinds of values that a join on `field` can find equal."""
+    return {order(comparable(it, field))[0] for it in values if it is not None}
 
 
 def order(value: Any) -> tuple[Any, ...]:
@@ -94,6 +106,10 @@ NUMBERING = ["row_number", "rank", "dense_rank", "ntile"]
 PICKING = ["lag", "lead", "first", "last"]
 
 
+class NeverEqual(Exception):
+    """The keys of a join have other types than its field. That ends a pipeline."""
+
+
 class Model:
     """The results of a pipeline, step by step."""
 
@@ -117,17 +133,17 @@ class Model:
         return turned
 
     def where(self, condition: str) -> list[Any]:
-        return self.each(lambda result: [result] if function(condition)(result) else [])
+        return self.each(lambda result: [result] * lambda_model.passes(parsed(condition), lambda_model.stored(result)))
 
     def select(self, value: str) -> list[Any]:
-        return self.each(lambda result: [function(value)(result)])
+        return self.each(lambda result: [value_of(value, result)])
 
     def set(self, name: str, value: str) -> list[Any]:
-        return self.each(lambda result: [{**result, name: function(value)(result)}])
+        return self.each(lambda result: [{**result, name: value_of(value, result)}])
 
     def unnest(self, source: str, name: str | None) -> list[Any]:
         def turn(result: Any) -> list[Any]:
-            elements = optional(source, result)
+            elements = value_of(source, result)
             if elements is None:
                 return []
             if not isinstance(elements, list):
@@ -138,23 +154,32 @@ class Model:
 
         return self.each(turn)
 
+    def check_join(self, database: str, source: str, field: str) -> None:
+        keys = kinds(copy.copy(self).select(source), field)
+        if keys and keys.isdisjoint(kinds((other.get(field) for other in self.databases[database]), field)):
+            raise NeverEqual
+
     def join(self, database: str, source: str, field: str, name: str, is_left: bool) -> list[Any]:
+        self.check_join(database, source, field)
+
         def turn(result: Any) -> list[Any]:
             if not isinstance(result, dict):
                 raise TypeError("it is no object")
-            key = optional(source, result)
-            matches = [other for other in self.databases[database] if key is not None and other.get(field) == key]
+            key = value_of(source, result)
+            matches = [other for other in self.databases[database] if key is not None and is_key(key, field, other)]
             return [{**result, name: other} for other in matches or [None] * is_left]
 
         return self.each(turn)
 
     def join_on(self, database: str, keys: list[tuple[str, str]], name: str, kind: str) -> list[Any]:
         """A join of the kind inner, left, semi or anti, with a lambda and a field for each key."""
+        for source, field in keys:
+            self.check_join(database, source, field)
 
         def turn(result: Any) -> list[Any]:
-            wanted = [optional(source, result) for source, _ in keys]
+            wanted = [value_of(source, result) for source, _ in keys]
             others = self.databases[database] if None not in wanted else []
-            matches = [other for other in others if [other.get(field) for _, field in keys] == wanted]
+            matches = [other for other in others if all(is_key(it, field, other) for it, (_, field) in zip(wanted, keys))]
             if kind in ("semi", "anti"):
                 return [result] if bool(matches) == (kind == "semi") else []
             if not isinstance(result, dict):
@@ -194,7 +219,7 @@ class Model:
         def keyed(result: Any) -> list[Any]:
             if not isinstance(result, dict):
                 raise TypeError("it is no object")
-            values = [function(key)(result) for key, _ in all_keys]
+            values = [value_of(key, result) for key, _ in all_keys]
             return [(values, (list(map(order, values)), result))]
 
         made = []
@@ -209,7 +234,7 @@ class Model:
         return made
 
     def sort(self, keys: list[SortKey]) -> list[Any]:
-        return in_order(self.each(lambda result: [([function(key)(result) for key, _ in keys], result)]), keys)
+        return in_order(self.each(lambda result: [([value_of(key, result) for key, _ in keys], result)]), keys)
 
     def skip(self, count: int) -> list[Any]:
         return self.results[count:]
@@ -218,7 +243,7 @@ class Model:
         return self.results[:count]
 
     def group(self, keys: list[tuple[str, str]], aggregates: list[list[Any]]) -> list[Any]:
-        keyed = self.each(lambda result: [({name: function(key)(result) for name, key in keys}, result)])
+        keyed = self.each(lambda result: [({name: value_of(key, result) for name, key in keys}, result)])
 
         def place(pair: tuple[dict[str, Any], Any]) -> tuple[Any, ...]:
             return order(list(pair[0].values()))
@@ -248,29 +273,29 @@ class Members:
             return self.top(*arguments)
         source, *others = arguments
 
-        def value_of(result: Any) -> Any:
-            value = optional(source, result)
+        def number_of(result: Any) -> Any:
+            value = value_of(source, result)
             if kind in NUMERIC and not isinstance(value, int | float | None):
                 raise TypeError("it is no number")
             return value
 
-        return AGGREGATES[kind](list(self.values(value_of)), *others)
+        return AGGREGATES[kind](list(self.values(number_of)), *others)
 
     def top(self, size: int, keys: list[SortKey], of: str | None) -> list[Any]:
         def pair_of(result: Any) -> Any:
-            if optional(keys[0][0], result) is None:
+            if value_of(keys[0][0], result) is None:
                 return None
-            values = [optional(key, result) for key, _ in keys]
-            listed = result if of is None else optional(of, result)
+            values = [value_of(key, result) for key, _ in keys]
+            listed = result if of is None else value_of(of, result)
             return None if of is not None and listed is None else (values, listed)
 
         return in_order(list(self.values(pair_of)), keys)[:size]
 
-    def values(self, value_of: Callable[[Any], Any]) -> Iterator[Any]:
+    def values(self, read: Callable[[Any], Any]) -> Iterator[Any]:
         """The values that are not null."""
         for position, result in enumerate(self.results):
             try:
-                if (value := value_of(result)) is not None:
+                if (value := read(result)) is not None:
                     yield value
             except Exception:
                 self.raised.add(position)

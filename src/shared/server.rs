@@ -269,6 +269,7 @@ mod tests {
         };
 
         let poll = ShardRequest::Feed(Box::new(FeedRequest {
+            skips_errors: false,
             database: DatabaseId(1),
             feed: 0,
             stamp: Stamp::default(),

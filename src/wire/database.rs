@@ -58,6 +58,7 @@ pub fn from_index_info(index: &IndexInfo) -> v1::Index {
         entries: index.entries,
         documents_done: index.documents_done,
         documents: index.documents,
+        unindexed: index.unindexed,
         ..v1::Index::default()
     }
 }

@@ -52,6 +52,7 @@ pub struct Database<T = Document> {
     /// The only database of this name that it writes to; `None` for whichever has the name.
     id: Option<DatabaseId>,
     scope: Scope,
+    skips_errors: bool,
     _type: PhantomData<fn() -> T>,
 }
 
@@ -77,19 +78,21 @@ impl Database {
             is_own: false,
             id: None,
             scope: client.scope.clone(),
+            skips_errors: client.skips_errors,
             _type: PhantomData,
         }
     }
 
     /// A client with the settings of this database, outside any scope.
     pub(super) fn client(&self) -> Client {
-        let Database { timeout, idempotency_key, .. } = *self;
+        let Database { timeout, idempotency_key, skips_errors, .. } = *self;
         Client {
             router: self.router.clone(),
             timeout,
             idempotency_key,
             user: None,
             scope: Scope::Plain,
+            skips_errors,
         }
     }
 
@@ -143,6 +146,7 @@ impl<T> Database<T> {
             name: self.name.clone(),
             is_own: self.is_own,
             id: self.id,
+            skips_errors: self.skips_errors,
             _type: PhantomData,
         }
     }
@@ -155,7 +159,18 @@ impl<T> Database<T> {
     /// As [`Database::untyped`], without a copy.
     pub(super) fn into_untyped(self) -> Database {
         let Database { router, timeout, idempotency_key, name, is_own, id, scope, .. } = self;
-        Database { router, timeout, idempotency_key, name, is_own, id, scope, _type: PhantomData }
+        let skips_errors = self.skips_errors;
+        Database {
+            router,
+            timeout,
+            idempotency_key,
+            name,
+            is_own,
+            id,
+            scope,
+            skips_errors,
+            _type: PhantomData,
+        }
     }
 
     /// Refuses a name that no database of a user can have.
@@ -169,6 +184,30 @@ impl<T> Database<T> {
 
     pub(super) fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// The same database, whose requests leave out the documents on which a lambda raises, instead
+    /// of failing with [`Error::LambdaRaised`]. Their answers have the count, as `skipped`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let orders = psdb_core::Cluster::memory().await?.client().create_database("orders").await?;
+    /// orders.insert_many([serde_json::json!({"n": 7}), serde_json::json!({"n": "9"})]).await?;
+    /// assert!(orders.count("lambda d: d['n'] > 5").await.is_err());
+    /// let large = orders.skip_errors().count("lambda d: d['n'] > 5").await?;
+    /// assert_eq!((large.count, large.skipped.count), (1, 1));
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn skip_errors(&self) -> Database<T> {
+        Database { skips_errors: true, ..self.clone() }
+    }
+
+    pub(super) fn skips_errors(&self) -> bool {
+        self.skips_errors
     }
 
     pub(super) fn named(&self) -> Option<NamedRequest> {
@@ -330,8 +369,8 @@ impl<T: FromDocument> Database<T> {
     /// it for a cursor.
     ///
     /// Every method that takes a lambda takes a text, or an expression built with
-    /// [`crate::query::expr`]. A document on which the lambda raises an error does not match; it is
-    /// counted as skipped.
+    /// [`crate::query::expr`]. A document that lacks a field does not match. Any other exception
+    /// is [`Error::LambdaRaised`].
     ///
     /// # Examples
     ///
@@ -404,8 +443,7 @@ impl<T: FromDocument> Database<T> {
     /// Groups all documents by the value that a lambda returns for each, and computes an aggregate
     /// of each group. Add options such as [`GroupBy::filter`], then await it for a cursor.
     ///
-    /// The shards do the grouping, and each reads its documents once. A document on which a lambda
-    /// raises an error is in no group; it is counted as skipped.
+    /// The shards do the grouping, and each reads its documents once.
     ///
     /// # Examples
     ///
@@ -646,6 +684,7 @@ impl Database {
         take: &mut dyn FnMut(ShardId, BriefAnswer),
     ) -> Option<()> {
         self.check_name().ok().filter(|()| matches!(self.scope, Scope::Plain))?;
+        let query = Brief { skips_errors: self.skips_errors, ..query };
         self.router.query_at_once(&self.name, query, take)
     }
 

@@ -138,6 +138,7 @@ pub struct Client {
     user: Option<UserKey>,
     /// The scope of its databases.
     scope: Scope,
+    skips_errors: bool,
 }
 
 impl Client {
@@ -153,7 +154,8 @@ impl Client {
     ) -> Client {
         let router = Router::new(env, transport, masters, options);
         let (router, timeout) = (Arc::new(router), options.timeout);
-        Client { router, timeout, idempotency_key: None, user: None, scope: Scope::Plain }
+        let scope = Scope::Plain;
+        Client { router, timeout, idempotency_key: None, user: None, scope, skips_errors: false }
     }
 
     /// The same client, which also keeps `owner` alive, as does everything that it makes.
@@ -168,6 +170,11 @@ impl Client {
     /// The same client with another timeout for each request, retries included.
     pub fn with_timeout(&self, timeout: Duration) -> Client {
         Client { timeout, ..self.clone() }
+    }
+
+    /// The same client, whose databases [skip errors](Database::skip_errors).
+    pub fn skip_errors(&self) -> Client {
+        Client { skips_errors: true, ..self.clone() }
     }
 
     /// The timeout of each request of this client.

@@ -64,9 +64,10 @@ impl<T> Database<T> {
     /// The same database, on which each find, count and group reads a consistent snapshot of all
     /// shards.
     ///
-    /// Otherwise each shard of a cluster answers from a snapshot of its own, so a query can show
-    /// half of a transaction. This costs two more rounds, and writers may have to wait for them.
-    /// For several queries use [`crate::Client::snapshot`].
+    /// Otherwise each shard answers from a snapshot of its own. These have whole transactions, but
+    /// may have the later of two separate writes without the earlier. This costs two more rounds,
+    /// and writers may have to wait for them. For several queries use
+    /// [`crate::Client::snapshot`].
     pub fn at_one_moment(&self) -> Database<T> {
         match self.scope() {
             Scope::Plain => self.in_scope(Scope::OneMoment),

@@ -216,7 +216,7 @@ impl VerifyBackup {
         for (name, lambda) in &self.checks {
             let database = cluster.client().database(name);
             database.set_deny_full_scan(false).await?;
-            let matching = database.count(lambda.clone()).await?;
+            let matching = database.skip_errors().count(lambda.clone()).await?;
             let documents = database.count_all().await?.count - matching.count;
             if documents > 0 {
                 failed_checks.push(FailedCheck {

@@ -154,6 +154,8 @@ pub struct ManyStep {
     pub bindings: Bindings,
     /// Whether to refuse a filter that has to read every document.
     pub deny_full_scan: bool,
+    /// Whether to leave out the documents on which a lambda raises.
+    pub skips_errors: bool,
     /// The most documents to change in this step.
     pub max_documents: u32,
     /// What the steps before have done.
@@ -173,7 +175,7 @@ pub struct Progress {
     pub again: Vec<DocumentId>,
     /// How many documents were changed.
     pub changed: u64,
-    /// The documents on which a lambda raised.
+    /// The documents that were skipped.
     pub skipped: SkippedDocuments,
     /// Why the change has ended early.
     pub failure: Option<Error>,

@@ -247,6 +247,12 @@ impl Definition {
         self.key_lambdas().any(index_lambda::needs_functions)
     }
 
+    /// Whether it is an index with a path whose reading may raise.
+    pub(crate) fn may_raise(&self) -> bool {
+        let may_raise = |field: &String| index_lambda::may_raise(&FieldPath::new(field));
+        self.expiry().is_none() && self.key_fields().iter().any(may_raise)
+    }
+
     fn key_lambdas(&self) -> impl Iterator<Item = &str> {
         self.key_fields().iter().filter_map(|field| FieldPath::lambda_in(field))
     }

@@ -18,6 +18,7 @@ use super::{Framed, MasterRequest, RequestOwner, Seen, ShardRequest, Transaction
 use crate::codec::frame::FrameError;
 use crate::codec::wire;
 use crate::query::Bindings;
+use crate::types::DocumentId;
 
 /// A request with its options.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,9 +44,14 @@ pub struct RequestOptions {
     pub max_age: Option<Duration>,
     /// The state that a transaction or a snapshot reads.
     pub(crate) read_from: Option<ReadFrom>,
-    /// A hint that a query is the snapshot of a feed. Its pages are small, and unless it is strict,
-    /// it skips the documents on which its filter exceeds a limit.
+    /// A hint that a query is the snapshot of a feed. Its pages are small, and if it skips errors,
+    /// it also skips the documents on which its filter exceeds a limit.
     pub(crate) is_feed_snapshot: bool,
+    /// Whether a query leaves out the documents on which a lambda raises.
+    pub(crate) skips_errors: bool,
+    /// The documents that the transaction of a query has changed, in order. The client has their
+    /// results, so an exception on their stored form does not count.
+    pub(crate) replaced: Vec<DocumentId>,
     /// Whether no other message of this write was sent, or will be after a refusal. It is not
     /// encoded, because a network may deliver a message twice.
     #[serde(skip)]
@@ -309,6 +315,8 @@ mod tests {
         max_age: Option<Duration>,
         read_from: Option<ReadFrom>,
         is_feed_snapshot: bool,
+        skips_errors: bool,
+        replaced: Vec<DocumentId>,
         #[serde(default)]
         invented: Option<String>,
     }
@@ -343,8 +351,14 @@ mod tests {
     #[test]
     fn a_poll_of_a_feed_is_known_with_and_without_options() {
         let (stamp, wait) = (Stamp::default(), Duration::ZERO);
-        let poll =
-            FeedRequest { database: DatabaseId(1), feed: 0, stamp, wanted: Wanted::All, wait };
+        let poll = FeedRequest {
+            database: DatabaseId(1),
+            feed: 0,
+            stamp,
+            wanted: Wanted::All,
+            wait,
+            skips_errors: false,
+        };
         let poll = ShardEnvelope::from(ShardRequest::Feed(poll.into()));
         for poll in [poll.clone(), poll.owned_by(Some(RequestOwner::default()))] {
             assert_eq!(RequestKind::of_message(&poll.to_frame()), RequestKind::FeedPoll);

@@ -128,6 +128,9 @@ pub struct FeedRequest {
     pub wanted: Wanted,
     /// How long to wait while there is nothing to return.
     pub wait: Duration,
+    /// Whether a page goes on behind a record on which the filter raises. Otherwise such a record
+    /// is the only one of its page.
+    pub skips_errors: bool,
 }
 
 /// What a [`FeedRequest`] asks for.

@@ -48,23 +48,27 @@ pub(crate) struct FeedRecord {
 }
 
 impl Delta {
-    /// Runs a filter on both documents. Returns whether it matches one of them.
+    /// Runs a filter on both documents. Returns whether it matches one of them. If it raises, the
+    /// change is `skipped`, unless the document matches now.
     pub(crate) fn test(
         &mut self,
         filter: &Program,
         skipped: &mut Skipped,
         meter: &Meter,
     ) -> Result<bool> {
-        let most_skipped = skipped.count + 1;
+        let mut raised = Skipped::default();
         for (document, misses) in self.documents.iter().zip(&mut self.misses) {
             *misses = match document {
-                Some(document) => !skipped
+                Some(document) => !raised
                     .matches(Some(filter), document, meter)
                     .map_err(|it| naming(it, document))?,
                 None => true,
             };
         }
-        skipped.count = skipped.count.min(most_skipped);
+        if raised.count > 0 && self.misses[1] {
+            skipped.count += 1;
+            skipped.first = skipped.first.take().into_iter().chain(raised.first).min();
+        }
         Ok(self.misses != [true; 2])
     }
 }

@@ -23,6 +23,7 @@ mod envelope;
 mod feed;
 mod feed_record;
 mod framed;
+mod horizon;
 mod introduction;
 mod lock;
 mod lookup;
@@ -68,6 +69,7 @@ pub use feed::{
 };
 pub(crate) use feed_record::{Cause, Delta, FeedRecord};
 pub use framed::Framed;
+pub use horizon::{Horizon, Votes};
 pub use introduction::{Introduction, Stage};
 pub use lock::{LockClaim, LockInfo, LockLease, LockResponse};
 pub use lookup::{LogReport, LookedUp, Lookup, Lookups, ReplicaLookedUp, TermReport};

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
-    Commit, CommitRequest, Committed, ConstraintResponse, Definition, FeedPage, FeedState,
+    Commit, CommitRequest, Committed, ConstraintResponse, Definition, FeedPage, FeedState, Horizon,
     LookedUp, ReplicaLookedUp, ShardRequest, TransactionRequest, TransactionResponse, Work,
 };
 use crate::query::pipeline::Report;
@@ -219,7 +219,7 @@ pub struct Query {
     pub limit: Option<u64>,
     /// The lambda that computes the result for each document; `None` for the documents themselves.
     pub select: Option<String>,
-    /// Whether the query fails when a lambda raises an exception.
+    /// Whether its lambdas are evaluated as in Python, and on every document.
     pub strict: bool,
     /// Whether to refuse a query that has to read every document.
     pub deny_full_scan: bool,
@@ -264,7 +264,13 @@ impl Query {
     pub(crate) fn brief<'q>(&'q self, programs: &'q ByPurpose<Option<Program>>) -> Brief<'q> {
         let after = self.after.as_ref().map(|after| (&after.key, &after.id));
         let deny_full_scan = self.deny_full_scan;
-        Brief { asked: self.asked(programs), after, deny_full_scan, is_count: false }
+        Brief {
+            asked: self.asked(programs),
+            after,
+            deny_full_scan,
+            is_count: false,
+            skips_errors: false,
+        }
     }
 }
 
@@ -277,12 +283,12 @@ pub struct After {
     pub id: DocumentId,
 }
 
-/// Documents that did not match because the lambda raised an exception.
+/// The documents that a request with `skip_errors` has left out, because a lambda raised on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SkippedDocuments {
     /// How many there were.
     pub count: u64,
-    /// The first of them in `_id` order: its id, and the exception (`KeyError: 'age'`).
+    /// The first of them in `_id` order: its id, and the exception.
     pub first: Option<(DocumentId, String)>,
 }
 
@@ -319,6 +325,8 @@ pub struct Page {
     pub cursor: Option<u64>,
     /// All documents skipped up to this page.
     pub skipped: SkippedDocuments,
+    /// That of the state, in the first page.
+    pub horizon: Horizon,
 }
 
 /// A part of what a shard computes for a pipeline.
@@ -330,6 +338,8 @@ pub struct RecordPage {
     pub cursor: Option<u64>,
     /// What the steps have counted up to this page.
     pub report: Report,
+    /// That of the state, in the first page.
+    pub horizon: Horizon,
 }
 
 /// The size of one database on one shard.
@@ -363,6 +373,8 @@ pub struct IndexStatus {
     pub documents_done: u64,
     /// How many documents there are.
     pub documents: u64,
+    /// See `IndexInfo::unindexed`. Only the answer to [`ShardRequest::Indexes`] has it.
+    pub unindexed: u64,
 }
 
 /// The answer to a [`ShardRequest`], inside a [`super::Reply`].
@@ -388,8 +400,10 @@ pub enum ShardResponse {
     Count {
         /// The number.
         count: u64,
-        /// The documents for which the lambda raised an exception.
+        /// The documents that were skipped.
         skipped: SkippedDocuments,
+        /// That of the state.
+        horizon: Horizon,
     },
     /// The plan of a query.
     Explained(PlanTree),
@@ -467,6 +481,29 @@ impl ShardResponse {
             ShardResponse::Snapshot { .. } => true,
             _ => false,
         }
+    }
+
+    /// That of its state, if it is the first answer to a query.
+    pub(crate) fn horizon(&self) -> Option<&Horizon> {
+        match self {
+            ShardResponse::Page(Page { horizon, .. }) | ShardResponse::Count { horizon, .. } => {
+                Some(horizon)
+            }
+            ShardResponse::Records(page) => Some(&page.horizon),
+            _ => None,
+        }
+    }
+
+    /// The same answer to a query, from a state with this horizon.
+    pub(crate) fn within(mut self, of_state: Horizon) -> ShardResponse {
+        match &mut self {
+            ShardResponse::Page(Page { horizon, .. }) | ShardResponse::Count { horizon, .. } => {
+                *horizon = of_state;
+            }
+            ShardResponse::Records(page) => page.horizon = of_state,
+            _ => {}
+        }
+        self
     }
 
     /// The index of the log entry, if this is the answer to a write that has one.

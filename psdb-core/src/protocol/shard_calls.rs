@@ -18,7 +18,7 @@ use super::{
     CommitRequest, ConstraintRequest, ConstraintResponse, DatabaseTotals, Definition,
     DocumentBlock, FeedOrder, FeedPage, FeedRequest, IndexStatus, Operation, Reads, RecordPage,
     RequestOptions, Seen, ShardEnvelope, ShardResponse, ShardStats, SkippedDocuments,
-    TransactionId, TransactionPart, TransactionResponse, Work, WriteOp,
+    TransactionId, TransactionPart, TransactionResponse, Votes, Work, WriteOp,
 };
 use crate::query::pipeline::ShardPart;
 use crate::query::search::{ScoredWords, TextCounts};
@@ -183,7 +183,7 @@ requests! {
             filter: Option<String>,
             /// Whether to refuse a query that has to read every document.
             deny_full_scan: bool,
-        } -> (u64, SkippedDocuments) { Count { count, skipped } => (count, skipped) }
+        } -> (u64, SkippedDocuments) { Count { count, skipped, .. } => (count, skipped) }
             for Count(Database(*database));
         /// Returns the plan of a query on this shard. Can also run the query and return figures.
         Explain {
@@ -383,6 +383,8 @@ requests! {
             commits: bool,
             /// The orders of all votes, joined.
             order: FeedOrder,
+            /// The votes of the shards on which it writes documents, if there are several.
+            votes: Votes,
         } -> () { Transaction(TransactionResponse::Done) => () }
             for { Some((if *commits { Operation::Commit } else { Operation::Abort }, Nothing)) };
         /// Returns whether a transaction with this idempotency key is committed.
@@ -399,9 +401,9 @@ requests! {
             id: TransactionId,
             /// Its [`Seen::since`] for this shard.
             since: LogIndex,
-        } -> (bool, FeedOrder) {
-            Transaction(TransactionResponse::Voted { refusal, order, .. })
-                => (refusal.is_none(), order)
+        } -> (bool, FeedOrder, LogIndex) {
+            Transaction(TransactionResponse::Voted { refusal, order, index })
+                => (refusal.is_none(), order, index)
         } for nodes;
         /// Returns the attempts that are prepared and not finished. For leaders.
         Undecided -> Vec<TransactionId> { Transaction(TransactionResponse::Undecided(ids)) => ids }

@@ -46,8 +46,12 @@ pub struct ReadFilter {
     pub text: String,
     /// The values of its parameters.
     pub bindings: Bindings,
-    /// Whether a document on which it raises changes the answer.
+    /// Whether its query is strict. It is evaluated as in Python then.
     pub strict: bool,
+    /// Whether a missing field is unknown. In the entries of levels below 6 it raises, and a
+    /// document on which a filter raises does not match, unless that is strict.
+    #[serde(default)]
+    pub has_unknown: bool,
 }
 
 /// Some documents of one database on one shard, whether they exist or not.
@@ -88,7 +92,7 @@ impl Reads {
             return Reads::whole(database);
         };
         let bindings = bindings.only(Purpose::Filter);
-        let filters = vec![ReadFilter { text: text.to_owned(), bindings, strict }];
+        let filters = vec![ReadFilter::new(text.to_owned(), bindings, strict)];
         let reads = Reads { database, filters, ..Reads::default() };
         // A replica stops at such a filter, so this build must not put one into its own log.
         if reads.lacks_stemmer() { Reads::whole(database) } else { reads }
@@ -179,6 +183,10 @@ impl Reads {
 }
 
 impl ReadFilter {
+    pub(crate) fn new(text: String, bindings: Bindings, strict: bool) -> ReadFilter {
+        ReadFilter { text, bindings, strict, has_unknown: !strict }
+    }
+
     fn size_bytes(&self) -> usize {
         self.text.len() + self.bindings.size_bytes()
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry_changes::EntryChanges;
 use super::feed::{Feed, NewRecords, Origin};
-use super::index::{Coverage, HAS_FUNCTIONS, Index, StoredIndex, hash_definition};
+use super::index::{Coverage, HAS_FUNCTIONS, HAS_UNKNOWN, Index, StoredIndex, hash_definition};
 use super::persistence::{StoredDatabase, documents_tree};
 use super::rules::{self, Rule};
 use super::transit::Transit;
@@ -138,7 +138,10 @@ impl Database {
     pub(super) fn new_index(&mut self, definition: Definition, level: u32) -> Index {
         self.next_index += 1;
         let has_functions = Feature::Functions.exists_at(level) && definition.needs_functions();
-        let number = self.next_index | if has_functions { HAS_FUNCTIONS } else { 0 };
+        let has_unknown = Feature::Unknown.exists_at(level) && definition.may_raise();
+        let bits = [(has_functions, HAS_FUNCTIONS), (has_unknown, HAS_UNKNOWN)];
+        let number =
+            bits.iter().filter(|it| it.0).fold(self.next_index, |number, it| number | it.1);
         let is_empty = self.totals.documents == 0;
         let coverage = if is_empty { Coverage::Ready } else { Coverage::Building { up_to: None } };
         Index::new(self.id, number, definition, coverage)

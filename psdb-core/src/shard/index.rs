@@ -12,9 +12,9 @@
 //! Documents behind it get their entries when the building reaches them. So the entries depend only
 //! on the documents and on `up_to`, not on the order of events, and are equal on all replicas.
 //!
-//! An index is *outdated* if it began below level 4 and its lambda may have other results now. It
-//! keeps the earlier results, as replicas of earlier releases do, but serves no query. At level 4
-//! it is built again.
+//! An index is *outdated* if it began below level 6 and may have other entries now: it has a
+//! lambda or a nested path. It keeps the earlier entries, so that a log replays as it did, but
+//! serves no query. At level 6 it is built again.
 //!
 //! Invariant: the tree has exactly the entries of the documents that are covered, except those that
 //! still wait in sorted runs (`runs`).
@@ -36,17 +36,19 @@ use crate::codec::document::EncodedDocument;
 use crate::codec::entry::{IndexedFields, id_length};
 use crate::format;
 use crate::protocol::Definition;
+use crate::query::index_lambda::Generation;
 use crate::query::search::{Checksum, Indexed, SearchIndex};
 use crate::query::{index_lambda, time_field};
 use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError, Store};
-use crate::types::{DatabaseId, DocumentId, FieldPath, PlantedBug, is_planted};
+use crate::types::{DatabaseId, DocumentId, Feature, FieldPath, PlantedBug, is_planted};
 
 /// The name of the index of an expiry. No name that a user gives has a zero byte.
 const EXPIRY_INDEX: &str = "\0expiry";
-/// The bit in the number of an index that says that it is not outdated, although its lambda needs
-/// level 4.
+/// The bit in the number of an index that began at level 4 or later, if its lambda needs that.
 pub(super) const HAS_FUNCTIONS: u64 = 1 << 62;
+/// The bit in the number of an index that began at level 6 or later, if its paths may raise.
+pub(super) const HAS_UNKNOWN: u64 = 1 << 61;
 
 /// The documents that an index covers, which means that it has their entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +124,7 @@ pub(super) struct Index {
     /// What a search index has of a document. Then `fields` only says whether that has changed.
     pub(super) search: Option<Arc<SearchIndex>>,
     pub(super) coverage: Coverage,
-    pub(super) is_outdated: bool,
+    pub(super) generation: Generation,
     /// How many documents it covers.
     pub(super) documents: u64,
     /// How many of its entries have a value that was too long and was cut.
@@ -141,21 +143,24 @@ impl Index {
         definition: Definition,
         coverage: Coverage,
     ) -> Index {
-        let is_outdated = number & HAS_FUNCTIONS == 0 && definition.needs_functions();
-        let compile =
-            if is_outdated { index_lambda::compile_earlier } else { index_lambda::compile };
+        let generation = if number & HAS_UNKNOWN != 0 || !definition.may_raise() {
+            Generation::Present
+        } else if number & HAS_FUNCTIONS == 0 && definition.needs_functions() {
+            Generation::EarlierTimes
+        } else {
+            Generation::Python
+        };
         let fields = match definition.expiry() {
             Some((path, _)) => IndexedFields::computed(
                 path,
                 time_field::compile(FieldPath::new(path), definition.time_unit()),
             ),
-            None => IndexedFields::new(definition.key_fields().iter().map(String::as_str))
-                .with_lambdas(compile),
+            None => index_lambda::fields(definition.key_fields(), generation),
         };
         let name = definition.index_name().cloned().unwrap_or_else(|| EXPIRY_INDEX.into());
         let search = definition.search_kind().map(|kind| {
             let path = FieldPath::new(&definition.key_fields()[0]);
-            Arc::new(SearchIndex::new(name.clone(), path, kind))
+            Arc::new(SearchIndex::new(name.clone(), path, kind, generation))
         });
         Index {
             name,
@@ -164,7 +169,7 @@ impl Index {
             definition: Arc::new(definition),
             fields: Arc::new(fields),
             coverage,
-            is_outdated,
+            generation,
             documents: 0,
             cuts: 0,
             entries: 0,
@@ -174,7 +179,16 @@ impl Index {
 
     /// Whether it has the present results for all documents.
     pub(super) fn is_ready(&self) -> bool {
-        self.coverage == Coverage::Ready && !self.is_outdated
+        self.coverage == Coverage::Ready && self.generation == Generation::Present
+    }
+
+    /// Whether a group with this level builds it again.
+    pub(super) fn is_outdated_at(&self, level: u32) -> bool {
+        match self.generation {
+            Generation::EarlierTimes => Feature::Functions.exists_at(level),
+            Generation::Python => Feature::Unknown.exists_at(level),
+            Generation::Present => false,
+        }
     }
 
     /// Resets the index to one without entries. The caller removes its tree.

@@ -99,7 +99,7 @@ impl Database {
     ) -> Result<(), StateError> {
         let named = |index: &Index| index.name == *name;
         let Some(at) = self.indexes.iter().position(named) else { return Ok(()) };
-        if self.indexes[at].is_outdated && Feature::Functions.exists_at(level) {
+        if self.indexes[at].is_outdated_at(level) {
             self.indexes[at].drop_trees(trees)?;
             let definition = Definition::clone(&self.indexes[at].definition);
             self.indexes[at] = self.new_index(definition, level);
@@ -201,6 +201,7 @@ impl Database {
             entries: index.entries,
             documents_done: index.documents,
             documents,
+            unindexed: 0,
         };
         let rules = self.without_entries().map(|definition| IndexStatus {
             definition,
@@ -208,16 +209,15 @@ impl Database {
             entries: 0,
             documents_done: documents,
             documents,
+            unindexed: 0,
         });
         self.indexes.iter().map(status).chain(rules).collect()
     }
 
     /// The first incomplete index, with the id up to which it is built.
     pub(super) fn index_to_build(&self, level: u32) -> Option<(IndexName, Option<DocumentId>)> {
-        let is_due = |index: &&Index| {
-            index.coverage != Coverage::Ready
-                || index.is_outdated && Feature::Functions.exists_at(level)
-        };
+        let is_due =
+            |index: &&Index| index.coverage != Coverage::Ready || index.is_outdated_at(level);
         let index = self.indexes.iter().find(is_due)?;
         Some((index.name.clone(), index.coverage.last_id().cloned()))
     }

@@ -23,6 +23,7 @@ use crate::codec::entry::IndexedFields;
 use crate::codec::{EncodedDocument, ValueRef, key};
 use crate::format;
 use crate::protocol::Definition;
+use crate::query::index_lambda::Generation;
 use crate::query::{Predicate, Verdict, index_lambda};
 use crate::raft::{Position, StateError};
 use crate::sorted::Sort as _;
@@ -46,12 +47,11 @@ impl UniqueKey {
             let Definition::Unique { name, fields, condition, pending } = definition else {
                 return None;
             };
-            let paths = IndexedFields::new(fields.iter().map(String::as_str));
             Some(UniqueKey {
                 name: name.clone(),
                 identity: format::unique_identity(name.as_str(), fields, condition.as_deref()),
                 is_ready: pending.is_none(),
-                fields: paths.with_lambdas(index_lambda::compile),
+                fields: index_lambda::fields(fields, Generation::Python),
                 condition: condition.as_deref().map(Predicate::compile),
             })
         };

@@ -26,14 +26,18 @@ use super::transactions::{Intent, Intents, Known, Recent, has_forgotten_names, k
 use super::{Shard, UniqueKey};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
-use crate::protocol::{DatabaseTotals, Definition, ShardStats, key_of};
+use crate::protocol::{
+    DatabaseTotals, Definition, Horizon, IndexStatus, ShardStats, Votes, key_of,
+};
 use crate::query::search::OpenIndex;
 use crate::query::{
     Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, QuerySource,
     SourceIndex,
 };
 use crate::storage::{self, BPlusTree, Range, Snapshot, StorageError, Tree};
-use crate::types::{DatabaseId, DocumentId, Error, IndexName, PlantedBug, Result, is_planted};
+use crate::types::{
+    DatabaseId, DocumentId, Error, IndexName, LogIndex, PlantedBug, Result, is_planted,
+};
 
 /// How many views of databases the view of a shard keeps.
 const KEPT_VIEWS: usize = 16;
@@ -46,6 +50,7 @@ struct ShardState {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
     intents: Intents,
+    needs: Arc<Votes>,
     recent: Recent,
     trees: Snapshot,
     /// The views of the databases that were read first.
@@ -58,6 +63,7 @@ impl ShardView {
             databases: shard.databases.clone(),
             closed: shard.closed.clone(),
             intents: shard.transactions.intents.clone(),
+            needs: shard.transactions.needs.clone(),
             recent: shard.transactions.recent.clone(),
             trees,
             views: Default::default(),
@@ -67,6 +73,11 @@ impl ShardView {
     /// Its trees. Those that copy what the shard keeps in memory are as of the last flush.
     pub fn trees(&self) -> &Snapshot {
         &self.0.trees
+    }
+
+    /// Its horizon, if its last entry is `applied`.
+    pub(crate) fn horizon(&self, applied: LogIndex) -> Horizon {
+        Horizon { applied, needs: Votes::clone(&self.0.needs) }
     }
 
     /// The transactions that are prepared and not finished. The view has none of their writes.
@@ -200,6 +211,18 @@ struct LookupCache {
 }
 
 impl DatabaseView {
+    /// Adds to the status of each search index how many documents it has listed apart.
+    pub(crate) fn count_unindexed(&self, statuses: &mut [IndexStatus]) -> Result<()> {
+        for open in self.search_indexes()? {
+            let is_its =
+                |it: &&mut IndexStatus| it.definition.index_name() == Some(open.index.name());
+            if let Some(status) = statuses.iter_mut().find(is_its) {
+                status.unindexed = open.unindexed()?;
+            }
+        }
+        Ok(())
+    }
+
     fn new(id: DatabaseId, database: Arc<Database>, trees: Snapshot) -> DatabaseView {
         let indexes = database.indexes.iter().map(|_| OnceLock::new()).collect();
         let cache =

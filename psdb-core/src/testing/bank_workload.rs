@@ -1,5 +1,5 @@
 //! Clients move money between a few accounts in transactions, and add up all accounts in each way
-//! that promises one moment. The total never changes, not even in an attempt that is repeated.
+//! of reading. The total never changes, not even in an attempt that is repeated.
 //!
 //! An account is `{"_id": "account-1-0", "round": 1, "balance": 100, "transfers": 0}`. It counts
 //! its transfers, so one that is lost or applied twice shows although it keeps the total.
@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, Database, Document, Transaction};
-use crate::types::{DocumentId, Outcome, Result};
+use crate::client::{Client, Database, Document, Group, Transaction};
+use crate::query::Aggregate;
+use crate::types::{DocumentId, Outcome, Result, Value};
 use crate::world::World;
 
 /// What each account has at first. A balance may become negative.
@@ -99,7 +100,7 @@ impl Bank {
     /// The error of the request. It is no violation.
     pub async fn use_once(&self, client: &Client) -> Result<()> {
         let database = client.database(&self.database);
-        match self.world.random_below(10) {
+        match self.world.random_below(13) {
             0 => self.audit("a query at one moment", &database.at_one_moment()).await,
             1 => {
                 let snapshot = client.snapshot([&self.database]).await?;
@@ -110,6 +111,9 @@ impl Bank {
                 let bank = self.clone();
                 client.transaction(move |tx: Transaction| bank.clone().audit_within(tx)).await
             }
+            3 => self.audit("a plain query", &database).await,
+            4 => self.audit_by_sum(&database).await,
+            5 => self.audit_all(&database).await,
             _ => {
                 let Findings { possible, committed, .. } = &*self.findings;
                 possible.fetch_add(1, Ordering::Relaxed);
@@ -182,6 +186,28 @@ impl Bank {
     /// As for [`Database::find`].
     pub async fn audit(&self, reader: &str, database: &Database) -> Result<()> {
         self.add_up(reader, &self.find(database).await?).map(drop)
+    }
+
+    /// Lets the shards add up.
+    async fn audit_by_sum(&self, database: &Database) -> Result<()> {
+        let sums = database.group("lambda d: d['round']", Aggregate::sum("lambda d: d['balance']"));
+        let sums = sums.filter("lambda d: d.get('round') == number").bind("number", &self.round);
+        let sums: Vec<Group> = sums.await?.try_collect().await?;
+
+        self.findings.audits.fetch_add(1, Ordering::Relaxed);
+        let right = Value::from(FIRST_BALANCE * self.accounts as i64);
+        if !sums.iter().map(|group| &group.value).eq([&right]) {
+            self.note(format!("a sum saw the totals {sums:?}, not {right:?}"));
+        }
+        Ok(())
+    }
+
+    /// Reads all documents, as an export does.
+    async fn audit_all(&self, database: &Database) -> Result<()> {
+        let mut found: Vec<Document> = database.find_all().await?.try_collect().await?;
+        let own = format!("account-{}-", self.round);
+        found.retain(|document| document.id().as_str().starts_with(&own));
+        self.add_up("an export", &found).map(drop)
     }
 
     async fn audit_by_ids(&self, reader: &str, database: &Database) -> Result<()> {

@@ -387,8 +387,10 @@ impl Core {
                 Ok(ShardResponse::FeedState(state.feed(database)?.map(|feed| feed.state().into())))
             }
             ShardRequest::Indexes { database } => {
-                state.served(database)?;
-                Ok(ShardResponse::Indexes(replica.look(|shard| shard.indexes(database)).1?))
+                let view = state.served(database)?;
+                let mut indexes = replica.look(|shard| shard.indexes(database)).1?;
+                view.count_unindexed(&mut indexes)?;
+                Ok(ShardResponse::Indexes(indexes))
             }
             ShardRequest::ReadIndex => Ok(ShardResponse::ReadIndex(replica.applied())),
             _ => Err(Error::InvalidRequest { reason: "this is no simple read".into() }.into()),

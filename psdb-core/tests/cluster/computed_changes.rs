@@ -173,7 +173,7 @@ async fn many_documents_are_computed_once() {
         }
     });
     let add = "lambda d: {'m': d.get('m', 0) + d['n'] + 1000}";
-    let done = items.update_many("lambda d: True", add).await.expect("updates");
+    let done = items.skip_errors().update_many("lambda d: True", add).await.expect("updates");
     touching.await.expect("does not panic");
 
     assert_eq!((done.modified, done.skipped.count), (500, 1), "{done:?}");

@@ -130,8 +130,8 @@ async fn a_token_outlives_all_nodes_and_a_transaction_is_whole() -> Result<()> {
 async fn a_live_query_says_who_enters_changes_and_leaves() -> Result<()> {
     let (_cluster, notes) = embedded().await?;
     notes.insert_all([json!({"_id": "a", "n": 5}), json!({"n": 0})]).await?;
-    let mut live = notes.live("lambda d: d['n'] > 2").await?;
-    let mut strict = notes.watch().filter("lambda d: d['n'] > 2").strict().await?;
+    let mut live = notes.skip_errors().live("lambda d: d['n'] > 2").await?;
+    let mut feed = notes.watch().filter("lambda d: d['n'] > 2").await?;
     assert_eq!(live.token(), None);
     for n in [json!(6), json!(1), json!(2), json!(7), json!("text")] {
         notes.update_one(&"a".into(), &json!({"n": n})).await?;
@@ -147,9 +147,36 @@ async fn a_live_query_says_who_enters_changes_and_leaves() -> Result<()> {
     ];
     assert_eq!(take(&mut live, 6).await?, expected);
     assert_eq!(live.skipped().count, 1);
-    assert_eq!(take(&mut strict, 3).await?, ["update a 5 6", "update a 6 1", "update a 2 7"]);
-    assert!(matches!(events(&mut strict).await, Err(Error::LambdaRaised { .. })));
-    assert!(strict.next().await.is_none());
+    let expected = ["update a 5 6", "update a 6 1", "update a 2 7", "update a 7 \"text\""];
+    assert_eq!(take(&mut feed, 4).await?, expected);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_raises_at_its_event_and_goes_on_behind_it() -> Result<()> {
+    const FILTER: &str = "lambda d: d['n'] > 2";
+    let (_cluster, notes) = embedded().await?;
+    let mut feed = notes.watch().filter(FILTER).await?;
+    for (id, n) in [("a", json!(3)), ("b", json!(null)), ("c", json!("text")), ("d", json!(4))] {
+        notes.insert_one(&json!({"_id": id, "n": n})).await?;
+        if id == "a" {
+            assert_eq!(take(&mut feed, 1).await?, ["insert a - 3"]);
+        }
+    }
+
+    let mut seen = 0;
+    let error = loop {
+        match feed.next().await.expect("it has not ended") {
+            Ok(batch) => seen += batch.events.len(),
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(&error, Error::LambdaRaised { id, .. } if id.as_str() == "c"), "{error}");
+    assert!(error.to_string().ends_with(&token(&feed)) && feed.next().await.is_none(), "{error}");
+    assert_eq!(seen, 0);
+
+    let mut feed = notes.watch().filter(FILTER).after(token(&feed)).await?;
+    assert_eq!(take(&mut feed, 1).await?, ["insert d - 4"]);
     Ok(())
 }
 
@@ -263,7 +290,7 @@ async fn a_full_disk_refuses_what_the_feed_cannot_keep() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_document_that_exceeds_a_limit_of_the_filter_is_skipped_and_named() -> Result<()> {
+async fn a_document_that_exceeds_a_limit_of_the_filter_is_named() -> Result<()> {
     const FILTER: &str = r"lambda d: re.search(r'\w+@\w+\.com', d['text'])";
     let cluster = Cluster::open_in(Env::simulated(1, SimDisk::new()), "/data").await?;
     let notes = cluster.client().create_database("notes").shards(1).await?;
@@ -277,37 +304,28 @@ async fn a_document_that_exceeds_a_limit_of_the_filter_is_skipped_and_named() ->
         notes.insert_one(&json!({"_id": id, "text": text})).await?;
     }
 
-    let mut feed = notes.watch().filter(FILTER).after(&start).await?;
+    let mut feed = notes.skip_errors().watch().filter(FILTER).after(&start).await?;
     assert_eq!(take(&mut feed, 2).await?, ["insert a - -", "insert z - -"]);
-    let mut live = notes.live(FILTER).await?;
+    let mut live = notes.skip_errors().live(FILTER).await?;
     assert_eq!(take(&mut live, 2).await?, ["snapshot a - -", "snapshot z - -", "ready - - -"]);
     for skipped in [feed.skipped(), live.skipped()] {
         assert_eq!((skipped.count, skipped.first.map(|(id, _)| id)), (1, Some("log".into())));
     }
 
-    let mut strict = notes.watch().filter(FILTER).strict().after(&start).await?;
-    assert_eq!(take(&mut strict, 1).await?, ["insert a - -"]);
-    let ended = events(&mut strict).await.expect_err("it is strict");
-    assert!(matches!(&ended, Error::QueryLimit { limit } if limit.contains("'log'")), "{ended}");
+    let mut feed = notes.watch().filter(FILTER).after(&start).await?;
+    assert_eq!(take(&mut feed, 1).await?, ["insert a - -"]);
+    let ended = events(&mut feed).await.expect_err("it does not skip");
+    assert!(ended.to_string().contains("'log'"), "{ended}");
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resumed_live_query_has_its_first_now() -> Result<()> {
+async fn a_live_query_with_now_is_refused() -> Result<()> {
     const OPEN: &str = "lambda d: datetime.fromisoformat(d['ends']) > now";
-    let (cluster, notes) = embedded().await?;
-    let ends = psdb_core::Timestamp(cluster.env().now().0 + 5_000).to_string();
-    notes.insert_all(["a", "b"].map(|id| json!({"_id": id, "ends": ends}))).await?;
-    let mut live = notes.live(OPEN).await?;
-    take(&mut live, 2).await?;
-
-    cluster.env().sleep(Duration::from_secs(10)).await;
-    for id in ["a", "b"] {
-        notes.delete_one(&id.into()).await?;
-        live = notes.live(OPEN).after(token(&live)).await?;
-        assert_eq!(take(&mut live, 1).await?, [format!("leave {id} - -")]);
-    }
-    Ok(())
+    let (_cluster, notes) = embedded().await?;
+    let refused = notes.live(OPEN).await.map(drop).expect_err("no event would show the time");
+    assert!(refused.to_string().contains("pass a fixed time as a parameter"), "{refused}");
+    notes.watch().filter(OPEN).await.map(drop)
 }
 
 /// Together they would have 400 MiB of pages, so the first ones lose theirs.
@@ -319,13 +337,14 @@ async fn readers_that_lose_their_pages_miss_and_repeat_nothing() -> Result<()> {
     for _ in 0..40 {
         let id = notes.insert_one(&json!({"text": text})).await?.id;
         expected.push(format!("insert {id} - -"));
-        notes.insert_one(&json!({"title": "the filter raises on it"})).await?;
+        notes.insert_one(&json!({"text": 0, "title": "the filter raises on it"})).await?;
     }
     expected.sort();
 
     let mut readers = Vec::new();
     for _ in 0..200 {
-        let mut feed = notes.watch().filter("lambda d: d['text']").after(&start).await?;
+        let mut feed =
+            notes.skip_errors().watch().filter("lambda d: len(d['text'])").after(&start).await?;
         let first = take(&mut feed, 2).await?;
         readers.push((feed, first));
     }

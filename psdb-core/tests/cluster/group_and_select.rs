@@ -45,13 +45,13 @@ async fn mixed(cluster: &Cluster, shards: u32, seed: u64) -> Database {
 }
 
 /// Evaluates a lambda on every document, as a client would.
-async fn values(database: &Database, lambda: &str) -> Vec<(Document, Option<Value>)> {
+async fn values(database: &Database, lambda: &str) -> Vec<(Document, Value)> {
     let program = Program::compile(lambda).expect("a lambda");
     let all: Vec<Document> =
         database.find_all().await.expect("finds").try_collect().await.expect("reads");
     all.into_iter()
         .map(|document| {
-            let value = program.evaluate(document.encoded()).ok();
+            let value = program.evaluate(document.encoded()).expect("it does not raise");
             (document, value)
         })
         .collect()
@@ -63,7 +63,6 @@ async fn naive(database: &Database, key: &str, value: &str) -> Vec<(Value, Vec<V
     let values: Vec<_> = values(database, value).await.into_iter().map(|(_, v)| v).collect();
     let mut groups: Vec<(Value, Vec<Value>)> = Vec::new();
     for ((_, key), value) in self::values(database, key).await.into_iter().zip(values) {
-        let (Some(key), Some(value)) = (key, value) else { continue };
         match groups.iter_mut().find(|(k, _)| k.total_cmp(&key).is_eq()) {
             Some((_, values)) => values.push(value),
             None => groups.push((key, vec![value])),
@@ -74,6 +73,7 @@ async fn naive(database: &Database, key: &str, value: &str) -> Vec<(Value, Vec<V
 }
 
 fn reduced(values: &[Value], aggregate: &Aggregate) -> Value {
+    let values: Vec<Value> = values.iter().filter(|it| **it != Value::Null).cloned().collect();
     let integers = values.iter().map(|value| match value {
         Value::Int(n) => *n,
         other => panic!("the test sums integers, not {other:?}"),
@@ -84,7 +84,7 @@ fn reduced(values: &[Value], aggregate: &Aggregate) -> Value {
         Aggregate::Average(_) => Value::Float(integers.sum::<i128>() as f64 / values.len() as f64),
         Aggregate::Min(_) => values.iter().min_by(|a, b| a.total_cmp(b)).expect("one").clone(),
         Aggregate::Max(_) => values.iter().max_by(|a, b| a.total_cmp(b)).expect("one").clone(),
-        Aggregate::Collect(_) => Value::Array(values.to_vec()),
+        Aggregate::Collect(_) => Value::Array(values.clone()),
     }
 }
 
@@ -129,9 +129,6 @@ async fn groups_over_any_number_of_shards_are_those_of_all_documents() {
                 found.push(group);
             }
             assert_eq!(shown(&found), shown(&naive), "{shards} shards, {aggregate:?}");
-
-            let missing = values(&mixed, counted).await.iter().filter(|(_, v)| v.is_none()).count();
-            assert_eq!(cursor.skipped().count, missing as u64, "{shards} shards, {aggregate:?}");
         }
 
         // Floats are added exactly, so the sums do not depend on the number of shards.
@@ -154,8 +151,8 @@ async fn groups_over_any_number_of_shards_are_those_of_all_documents() {
     }
 }
 
-/// Selected values come in the order of the query, on 1, 2, 4 and 16 shards. Documents on which the
-/// lambda raises an exception are skipped and counted.
+/// Selected values come in the order of the query, on 1, 2, 4 and 16 shards. A missing field
+/// removes no document.
 #[tokio::test(start_paused = true)]
 async fn selections_over_any_number_of_shards_keep_the_order_of_the_query() {
     let cluster = Cluster::builder().workers(2).replicas(1).shards(16).seed(42).start().await;
@@ -165,10 +162,7 @@ async fn selections_over_any_number_of_shards_keep_the_order_of_the_query() {
 
     for shards in [1, 2, 4, 16] {
         let mixed = mixed(&cluster, shards, 8).await;
-        let selected = values(&mixed, select).await;
-        let (mut naive, skipped): (Vec<_>, Vec<_>) =
-            selected.into_iter().partition(|(_, value)| value.is_some());
-
+        let mut naive = values(&mixed, select).await;
         naive.sort_by(|(a, _), (b, _)| {
             let key = |document: &Document| document.get("f").expect("every document has it");
             key(b).total_cmp(&key(a)).then_with(|| a.id().cmp(b.id()))
@@ -181,18 +175,14 @@ async fn selections_over_any_number_of_shards_keep_the_order_of_the_query() {
             found.push(value.to_json());
         }
 
-        let expected: Vec<_> = naive
-            .iter()
-            .skip(5)
-            .take(200)
-            .filter_map(|(_, value)| value.as_ref().map(Value::to_json))
-            .collect();
+        let expected: Vec<_> =
+            naive.iter().skip(5).take(200).map(|(_, value)| value.to_json()).collect();
         assert_eq!(found, expected, "{shards} shards");
-        assert_eq!(cursor.skipped().count, skipped.len() as u64, "{shards} shards");
+        assert!(found.iter().any(|it| it.ends_with("null}")), "{shards} shards");
     }
 }
 
-/// A strict query returns an error if a lambda raises an exception. A query that needs too much
+/// A strict query returns an error if a field is missing. A query that needs too much
 /// time or memory returns an error as well.
 #[tokio::test(start_paused = true)]
 async fn limits_and_strictness_are_errors() {
@@ -204,8 +194,6 @@ async fn limits_and_strictness_are_errors() {
     let Err(Error::LambdaRaised { raised, .. }) = strict.map(|_| ()) else { panic!("no error") };
     assert_eq!(raised, "KeyError: 'v'");
 
-    let strict = mixed.find_all().select("lambda d: d['v']").await.expect("finds");
-    assert!(strict.skipped().count > 0);
     let strict = mixed.distinct("lambda d: d['v']").strict().await.map(|_| ());
     assert!(matches!(strict, Err(Error::LambdaRaised { .. })), "{strict:?}");
 

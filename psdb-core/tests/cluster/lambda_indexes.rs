@@ -12,7 +12,13 @@ const AT: &str = "lambda d: datetime.fromisoformat(d['at'])";
 /// Times with offsets and decimals. Some have no offset, and some are no times.
 fn events() -> Vec<Value> {
     let event = |n: usize| {
-        let end = ["Z", ".5+02:00", "-05:30", ".000000+00:00", "", " o'clock"][n % 6];
+        let ends = ["Z", ".5+02:00", "-05:30", ".000000+00:00", "-0100", "+01"];
+        // Comparisons raise on these few.
+        let end = match n % 280 {
+            0 => " o'clock",
+            7 => "",
+            _ => ends[n % 6],
+        };
         let at = format!("2024-03-{:02}T{:02}:00:00{end}", 1 + n % 25, n * 7 % 24);
         let name = format!("{} {}", ["Ada", "ADA", "Bob"][n % 3], n % 50);
         json!({"_id": format!("e{n:03}"), "at": at, "name": name, "kind": n % 4, "n": n})
@@ -20,7 +26,7 @@ fn events() -> Vec<Value> {
     (0..600).map(event).chain([json!({"_id": "empty"})]).collect()
 }
 
-/// Two databases with the same documents. The first one has an index on these fields.
+/// Two databases with the same documents, which skip errors. The first has this index.
 async fn pair(cluster: &Cluster, fields: &[&str], documents: &[Value]) -> [Database; 2] {
     let client = cluster.client();
     let indexed = client.create_database("indexed").shards(2).await.expect("creates");
@@ -32,7 +38,7 @@ async fn pair(cluster: &Cluster, fields: &[&str], documents: &[Value]) -> [Datab
     indexed.create_index_on(fields.iter().copied()).name("computed").await.expect("builds");
     indexed.insert_all(late).await.expect("inserts");
     plain.insert_all(documents).await.expect("inserts");
-    [indexed, plain]
+    [indexed.skip_errors(), plain.skip_errors()]
 }
 
 async fn ids(find: Find<Document>) -> Vec<String> {
@@ -58,7 +64,7 @@ async fn conditions_on_the_same_expression_use_the_index() {
     let cases: [(&[&str], String); 14] = [
         (&[AT], format!("{} <= {at} < {}", time("03T01:00+01:00"), time("05T00:00Z"))),
         (&[AT], format!("{at} == {}", time("01T05:30:00.000+05:30"))),
-        (&[AT], format!("{at} > {}", time("24"))),
+        (&[AT], format!("{at} > {}", time("24T00:00Z"))),
         (&["kind", AT], format!("e['kind'] == 1 and {at} > {}", time("20T00:00Z"))),
         (&[AT], format!("{at} > datetime(2024, 3, 20, tzinfo=timezone.utc) + timedelta(hours=5)")),
         (&[&day], format!("{at}.date() >= date(2024, 3, 31) - timedelta(weeks=1)")),
@@ -101,7 +107,7 @@ async fn times_come_in_the_order_of_the_index_after_changes_and_restarts() {
 
     check(&both, |database| database.find_all().sort(AT).limit(20)).await;
     check(&both, |database| database.find_all().sort(AT).descending().limit(20)).await;
-    assert_eq!(ids(both[0].find_all().sort(AT).limit(1)).await, ["e005"]);
+    assert_eq!(ids(both[0].find_all().sort(AT).limit(2)).await, ["empty", "e005"]);
     assert_eq!(both[0].list_indexes().await.expect("lists")[0].fields, [AT]);
 
     let groups = async |at: usize| -> Vec<Group> {

@@ -69,7 +69,8 @@ async fn computed_changes_stay_on_the_shard() {
     for (name, patch, modified, skipped) in [("grow", grow, 40, 0), ("shrink", shrink, 39, 1)] {
         for retry in [false, true] {
             let named = client.named(NamedRequest::new(name, retry).expect("a name"));
-            let done = named.database("items").update_many("lambda d: True", patch).await;
+            let done =
+                named.database("items").skip_errors().update_many("lambda d: True", patch).await;
             let done = done.expect("updates");
             assert_eq!((done.matched, done.modified), (modified, modified), "{name}");
             assert_eq!(done.skipped.count, skipped, "{done:?}");

@@ -1,5 +1,6 @@
 //! Proves that random pipelines return what a plain model in Python returns: on one shard and on
-//! four, with and without indexes, when they spill, and inside a transaction that has written.
+//! four, with and without indexes, when they spill, and inside a transaction that has written. They
+//! skip what the model skips, and without `skip_errors` they fail if that is anything.
 //!
 //! `scripts/regenerate-pipeline-cases` records the cases. With `PSDB_PIPELINE_SEEDS=FIRST..LAST`
 //! the test runs that script for other seeds, which needs Python.
@@ -12,7 +13,7 @@ use psdb_core::env::SpillLimits;
 use psdb_core::query::pipeline::{
     Frame, Function, Join, SortKey, Step, Subpipeline, Summary, Window, WindowFunction,
 };
-use psdb_core::{Client, Cluster, Transaction, lambda};
+use psdb_core::{Client, Cluster, Database, Error, Transaction, lambda};
 use serde_json::{Value, json};
 
 const RECORDED: &str = include_str!("../data/pipeline_cases.ndjson");
@@ -136,10 +137,21 @@ fn extra(id: &str) -> String {
 /// Runs a case, and returns its results or how they are wrong.
 async fn check(client: &Client, case: &Value, setup: Setup) -> Result<Vec<Value>, String> {
     let steps: Vec<Step> = list(&case["steps"]).iter().map(step).collect();
-    let pipeline = || client.database("items").pipeline();
-    let pipeline = || steps.iter().cloned().fold(pipeline(), Pipeline::step);
+    let items = client.database("items");
+    let pipeline = |items: &Database| steps.iter().cloned().fold(items.pipeline(), Pipeline::step);
 
-    let mut cursor = pipeline().await.map_err(|error| error.to_string())?;
+    // A limit may end a pipeline before a lambda has seen the document on which it raises.
+    let stops_early = case["steps"].to_string().contains("[\"limit\"");
+    if !setup.in_transaction {
+        let all = async { pipeline(&items).await?.try_collect::<Vec<psdb_core::Value>>().await };
+        match (all.await, case["skipped"] == 0) {
+            (Ok(_), true) | (Err(Error::LambdaRaised { .. }), false) => {}
+            (Ok(_), false) if stops_early => {}
+            (other, _) => return Err(format!("the model skips {}: {other:?}", case["skipped"])),
+        }
+    }
+
+    let mut cursor = pipeline(&items.skip_errors()).await.map_err(|error| error.to_string())?;
     let mut results = Vec::new();
     while let Some(result) = cursor.next().await {
         let json = result.map_err(|error| error.to_string())?.to_json();
@@ -152,10 +164,8 @@ async fn check(client: &Client, case: &Value, setup: Setup) -> Result<Vec<Value>
         None => check_order(expected, &results)?,
     }
 
-    // With an index or a limit, the plan decides which documents a lambda sees.
-    let stops_early = case["steps"].to_string().contains("[\"limit\"");
     let skipped = cursor.skipped();
-    if !setup.has_indexes && !stops_early && case["skipped"] != skipped.count {
+    if !stops_early && case["skipped"] != skipped.count {
         return Err(format!("the model skips {}, PSDB {skipped:?}", case["skipped"]));
     }
     Ok(results)

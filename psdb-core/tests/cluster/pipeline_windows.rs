@@ -85,14 +85,9 @@ async fn a_value_of_let_serves_an_index_and_a_union_has_the_notes_of_its_pipelin
     assert!(plan.contains("index"), "{plan}");
 
     let misspelt = numbers.pipeline().group(Summary::all().sum("sum", "lambda d: d['m']"));
-    let mut cursor = near().union(near()).union(misspelt).await.expect("starts");
-    let mut found = Vec::new();
-    while let Some(result) = cursor.next().await {
-        found.push(result.expect("reads"));
-    }
-    assert_eq!(Value::Array(found).to_json(), r#"[498, 499, 498, 499, {"sum": 0}]"#);
-    let note = "step 5 (union): step 1 (group): nothing that reached this step has the field 'm'";
-    assert_eq!(cursor.notes(), [note]);
+    assert_eq!(results(near().union(near())).await.as_deref(), Ok("[498, 499, 498, 499]"));
+    let error = results(near().union(misspelt)).await.expect_err("it is misspelt").to_string();
+    assert!(error.contains("(union): step 1 (group): no document of 'numbers' has"), "{error}");
 }
 
 #[tokio::test]
@@ -185,7 +180,7 @@ async fn bad_input_is_an_error_that_names_the_step() {
             all().window(of_all(Function::Sum("lambda d: 1e308".into()), Frame::rows(1, 0))),
             "step 1 (window): the sum of a frame is beyond",
         ),
-        (all().select(N).window(rank()).strict(), "item assignment in step 2 (window)"),
+        (all().select(N).window(rank()), "in step 2 (window)"),
         (all().let_value("a-b", all()), "step 1 (let): 'a-b' is no name"),
         (all().let_value("None", all()), "step 1 (let): 'None' is no name"),
         (all().let_value("n", all()), "step 1 (let): its pipeline has more than one result"),

@@ -43,8 +43,8 @@ async fn bad_input_is_an_error_that_names_the_step() {
         ((0..65).fold(all(), |pipeline, _| pipeline.skip(0)), "65 steps, the limit is 64"),
         ((0..13).fold(all(), deep), "step 13 (select): a result nests more than 127 levels"),
         (
-            all().group(counted()).select("lambda d: 1 / d['k']").strict(),
-            "by zero in step 2 (select)",
+            all().group(counted()).select("lambda d: 1 / d['k']"),
+            "by zero (from d[\"k\"]); correct the lambda or the document, or let a filter exclude it, in step 2 (select)",
         ),
         (all().select(N).insert_into("numbers"), "step 2 (into): a value of the type int is not"),
         (
@@ -70,7 +70,7 @@ async fn bad_input_is_an_error_that_names_the_step() {
 #[tokio::test]
 async fn a_skipped_result_is_named_with_its_step() {
     let cluster = Cluster::memory().await.expect("starts");
-    let numbers = numbers(&cluster.client(), "numbers", 10, 0).await;
+    let numbers = numbers(&cluster.client(), "numbers", 10, 0).await.skip_errors();
     let inverse = "lambda d: 1 / d['k']";
     for (pipeline, count, first) in [
         (numbers.pipeline().filter("lambda d: d['n']").select(inverse), 3, "00003"),
@@ -78,9 +78,12 @@ async fn a_skipped_result_is_named_with_its_step() {
     ] {
         let mut cursor = pipeline.await.expect("starts");
         while cursor.next().await.transpose().expect("reads").is_some() {}
-        let raised = "ZeroDivisionError: division by zero in step 2 (select)".to_owned();
-        let skipped = cursor.skipped();
-        assert_eq!((skipped.count, skipped.first), (count, Some((first.into(), raised))));
+        let (id, raised) = cursor.skipped().first.expect("it is named");
+        assert_eq!((cursor.skipped().count, id), (count, first.into()));
+        assert!(
+            raised.starts_with("ZeroDivision") && raised.ends_with("step 2 (select)"),
+            "{raised}"
+        );
     }
 }
 

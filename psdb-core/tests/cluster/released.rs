@@ -412,9 +412,9 @@ async fn a_feed_of_level_5_keeps_now_and_the_marks_of_transactions() -> Result<(
     let offers = cluster.client().database("offers");
     assert_eq!(offers.constraints().await?.expiry.map(|it| it.unit), Some(TimeUnit::Seconds));
 
-    let older = offers.live("lambda d: datetime.fromisoformat(d['_updated_at']) < now");
+    let older = offers.watch().filter("lambda d: datetime.fromisoformat(d['_updated_at']) < now");
     let first = events(&mut older.after(&token).await?).await?;
-    assert_eq!(first.iter().map(short).collect::<Vec<_>>(), ["leave lamp 0 1"]);
+    assert_eq!(first.iter().map(short).collect::<Vec<_>>(), ["update lamp 0 1"]);
     assert!(offers.undo_from(FeedPlace::token(token)).plan().await?.note.is_some());
     cluster.close().await?;
     check_files(&directory);
@@ -475,7 +475,7 @@ async fn search_indexes_are_read() -> Result<(), Error> {
     let directory = place.path().join("search");
     check_files(&directory);
     let cluster = Cluster::open(&directory).await?;
-    let articles = cluster.client().database("articles");
+    let articles = cluster.client().database("articles").skip_errors();
     articles.set_deny_full_scan(true).await?;
     for (key, first) in [
         ("search.bm25(d['text'], 'baking oven', 'english')", "bread"),

@@ -168,9 +168,17 @@ async fn long_texts_and_wrong_vectors_count_as_in_a_scan() -> Result<()> {
     assert_eq!(check(best, 10).await?[..3], ["indexed", "long", "longest"]);
 
     let key = lambda("lambda d: search.cosine(d['v'], q)").bind("q", &vector(1));
-    let skipped = all.find_all().sort(key).descending().limit(1).await?.skipped();
-    let first = ("indexed".into(), "TypeError: a vector must be a list, not str".to_owned());
-    assert_eq!((skipped.count, skipped.first), (3, Some(first)));
+    let nearest = |all: &Database| all.find_all().sort(key.clone()).descending().limit(300);
+    assert!(refusal(ids(nearest(&all)).await).contains("a vector must be a list, not str"));
+    let found = ids(nearest(&all.skip_errors())).await?;
+    assert_eq!((found.len(), &found[200..]), (202, &["long", "longest"].map(String::from)[..]));
+
+    let unindexed: Vec<_> = all.list_indexes().await?.iter().map(|it| it.unindexed).collect();
+    assert_eq!(unindexed, [2, 3, 3]);
+    let short = all.find_all().sort("lambda d: search.dot(d['v'], [1.0])");
+    assert!(
+        refusal(ids(short).await).contains("has 1 elements, but those of the index 'v:vector'")
+    );
 
     all.update_one(&"longest".into(), &json!({"text": "zebra", "v": vector(1)})).await?;
     all.update_one(&"indexed".into(), &json!({"text": text(indexed + 1)})).await?;
@@ -408,6 +416,6 @@ async fn a_default_counts_and_a_wrong_length_is_named() -> Result<()> {
         |to| points.find_all().sort(field.similarity(Metric::Distance, to, None)).limit(1);
     assert_eq!(ids(nearest(&[1.0, 0.0])).await?, ["lacks"]);
     let refused = refusal(nearest(&[1.0, 0.0, 0.0]).await);
-    assert!(refused.contains("index v has vector=2, but the query needs vector=3"), "{refused}");
+    assert!(refused.contains("has 3 elements, but those of the index 'v' have 2"), "{refused}");
     Ok(())
 }

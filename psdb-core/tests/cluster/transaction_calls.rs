@@ -210,3 +210,27 @@ async fn a_transaction_does_not_conflict_with_what_its_client_has_read_before() 
     }
     assert_eq!(counts(&plain).await, [20, 20, 0, 0, 0, 0, 0, 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_query_raises_on_what_its_transaction_shows() {
+    const POSITIVE: &str = "lambda d: d['n'] > 0";
+    let cluster = three_and_three(9).start().await.unwrap();
+    let notes = cluster.client().create_database("notes").await.unwrap();
+    let stored = [("a", json!("1")), ("b", json!("2")), ("c", json!(3))];
+    notes.insert_all(stored.map(|(id, n)| json!({"_id": id, "n": n}))).await.unwrap();
+
+    let tx = cluster.client().begin();
+    let notes = notes.within(&tx);
+    notes.update_one(&"a".into(), &json!({"n": 1})).await.unwrap();
+    let counted = notes.skip_errors().count(POSITIVE).await.unwrap();
+    assert_eq!((counted.count, counted.skipped.count), (2, 1));
+    assert_eq!(counted.skipped.first.unwrap().0.as_str(), "b");
+
+    notes.delete_one(&"b".into()).await.unwrap();
+    assert_eq!(notes.count(POSITIVE).await.unwrap().count, 2);
+    assert_eq!(notes.update_many(POSITIVE, COUNT_UP).await.unwrap().modified, 2);
+
+    notes.update_one(&"c".into(), &json!({"n": "3"})).await.unwrap();
+    let raised = notes.count(POSITIVE).await;
+    assert!(matches!(raised, Err(Error::LambdaRaised { id, .. }) if id.as_str() == "c"));
+}

@@ -408,7 +408,7 @@ async fn the_claims_of_deleted_documents_are_removed() {
     users.insert_all((0..1_000).map(|n| json!({"email": n}))).await.unwrap();
     eventually(&cluster, "they count", || async { bytes().await > 200_000 }).await;
 
-    users.delete_many("lambda d: d['email'] >= 0").await.unwrap();
+    users.delete_many("lambda d: type(d['email']) is int").await.unwrap();
     eventually(&cluster, "they are gone", || async { bytes().await < 10_000 }).await;
     assert_eq!(users.insert_one(&json!({"email": "ada"})).await, Err(taken("\"ada\"", "ada")));
 }

@@ -317,13 +317,13 @@ async fn an_error_names_its_document() {
 #[allow(non_upper_case_globals)]
 const True: bool = true;
 
-/// Wrong lambdas and patches change no document. Documents on which the lambda raises an exception
-/// are skipped and counted.
+/// Wrong lambdas and patches change no document. An exception ends the call, which says how many
+/// documents it has changed, unless it skips errors.
 #[tokio::test(start_paused = true)]
 async fn mistakes_change_nothing_and_what_is_skipped_is_counted() {
     let cluster = three_and_three(38).start().await.expect("starts");
     let items = items(&cluster, 20).await;
-    items.insert_one(&json!({"_id": "odd"})).await.expect("inserts");
+    items.insert_one(&json!({"_id": "odd", "n": "text"})).await.expect("inserts");
 
     let refused = items.update_many("lambda d: x", &json!({"a": 1})).await;
     assert!(matches!(refused, Err(Error::InvalidQuery { .. })), "{refused:?}");
@@ -337,11 +337,18 @@ async fn mistakes_change_nothing_and_what_is_skipped_is_counted() {
     let changed = items.count("lambda d: d['_version'] > 1").await.expect("counts").count;
     assert_eq!(changed, 0);
 
-    let done = items.update_many("lambda d: d['n'] < 5", &json!({"low": true})).await;
+    let failed = items.update_many("lambda d: d['n'] < 5", &json!({"first": true})).await;
+    let changed = items.count("lambda d: d['first']").await.expect("counts").count;
+    match failed.expect_err("one document raises") {
+        Error::LambdaRaised { .. } => assert_eq!(changed, 0),
+        error => assert!(error.to_string().starts_with(&format!("{changed} document")), "{error}"),
+    }
+
+    let done = items.skip_errors().update_many("lambda d: d['n'] < 5", &json!({"low": true})).await;
     let done = done.expect("updates");
     assert_eq!((done.matched, done.modified, done.skipped.count), (5, 5, 1));
     let (first, raised) = done.skipped.first.expect("it is named");
-    assert_eq!((first.as_str(), raised.as_str()), ("odd", "KeyError: 'n'"));
+    assert!(first.as_str() == "odd" && raised.starts_with("TypeError"), "{raised}");
 
     let none = items.delete_many("lambda d: d.get('n') == -1").await.expect("deletes nothing");
     assert_eq!((none.matched, none.deleted), (0, 0));

@@ -18,7 +18,7 @@ use crate::health::health_workload;
 use crate::losses::loss_workload;
 use crate::migration::migration_workload;
 use crate::mixed_workload;
-use crate::resharding::resharding_workload;
+use crate::resharding::{bank_workload, resharding_workload};
 use crate::transactions::{embedded_workload, transaction_workload};
 
 /// Reads the results of an earlier run: `SEED ok|failed CLASS=TIMES,...` on each line.
@@ -85,6 +85,7 @@ async fn workload(world: World) {
         Ok("feed") => Box::pin(feed_workload(world)).await,
         Ok("health") => Box::pin(health_workload(world)).await,
         Ok("losses") => Box::pin(loss_workload(world)).await,
+        Ok("bank") => Box::pin(bank_workload(world)).await,
         Ok("resharding") => Box::pin(resharding_workload(world)).await,
         Ok("migration") => Box::pin(migration_workload(world)).await,
         Ok(other) => panic!("there is no workload '{other}'"),

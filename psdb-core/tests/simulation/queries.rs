@@ -65,15 +65,16 @@ impl Question {
         Question { filter: format!("'still' in d and ({})", self.filter), ..self }
     }
 
-    /// Asks the question. With `scanned` each lambda is a conditional expression, which no index
-    /// can answer.
+    /// Asks the question. With `scanned` each lambda has a form that no index can answer.
     async fn ask(&self, database: &Database, scanned: bool) -> Result<Answer> {
-        let (open, close) = if scanned { ("(", ") if d else None") } else { ("", "") };
-        let lambda = |body: &str| format!("lambda d: {open}{body}{close}");
+        let (hidden, or) = if scanned { ("(lambda v: v)", " or not d") } else { ("", "") };
+        let lambda = |body: &str| format!("lambda d: {hidden}({body})");
+        let database = &database.skip_errors();
 
         // The scan has the values in its text.
+        let filter = &self.filter;
         let filter =
-            lambda(&format!("({}) and d['_id'] != one and d['_id'] not in more", self.filter));
+            format!("lambda d: ({filter}) and d['_id'] != one and d['_id'] not in more{or}");
         let [one, more @ ..] = self.left_out.map(|n| format!("still-{n:03}"));
         let filter = psdb_core::lambda(filter).bind("one", &one).bind("more", &more);
         let filter = if scanned { filter.to_text()?.into() } else { filter };
@@ -177,6 +178,7 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
         12..16 => database.replace_one(&id, &fields).await.map(|_| ()),
         16..18 => database.delete_one(&id).await.map(|_| ()),
         many => {
+            let database = database.skip_errors();
             let filter = format!("lambda d: 'still' not in d and ({})", draw.predicate());
             match many {
                 18 => database.update_many(filter, &fields).await.map(|_| ()),

@@ -110,7 +110,7 @@ impl Articles {
         }
         match self.draw.below(40) {
             0 => {}
-            1 => fields["v"] = json!(self.vector()[1..]),
+            1 => fields["v"] = json!(null),
             2 => fields["v"] = json!(vec![0; self.length as usize]),
             3 => fields["v"] = json!(vec!["x"; self.length as usize]),
             _ => fields["v"] = json!(self.vector()),
@@ -220,10 +220,10 @@ impl Articles {
     /// Asks a question through the indexes and by a scan, in one snapshot.
     async fn compare(&self, client: &psdb_core::Client) -> Result<()> {
         let question = self.question();
-        let database = client.snapshot([NAME]).await?.database(NAME);
+        let database = client.snapshot([NAME]).await?.database(NAME).skip_errors();
         let text = self.draw.one_of(&["d['text']", "d.get('text')"]);
         let indexed = question.ask(&database, [text, "d['v']"].map(str::to_owned)).await?;
-        let hidden = [text, "d['v']"].map(|field| format!("({field} if d else None)"));
+        let hidden = [text, "d['v']"].map(|field| format!("(lambda v: v)({field})"));
         assert_eq!(indexed, question.ask(&database, hidden).await?, "{question:?}");
         Ok(())
     }

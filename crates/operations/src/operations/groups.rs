@@ -25,7 +25,7 @@ pub struct GroupSpec {
     pub order: GroupOrder,
     /// The largest number of groups.
     pub limit: Option<u64>,
-    /// Whether the request fails when a lambda raises an exception.
+    /// Whether a missing field raises, as in Python, instead of being unknown.
     pub strict: bool,
     /// The values of names in all lambdas. Each must be used by one of them.
     pub parameters: Parameters,
@@ -46,7 +46,7 @@ pub struct GroupOrder {
 pub struct GroupRow {
     /// What the lambda `key` returned for its documents.
     pub key: Value,
-    /// The value of each aggregate. It is null if its lambda raised an exception on every document.
+    /// The value of each aggregate. It leaves out nulls.
     pub values: Vec<Value>,
 }
 
@@ -79,8 +79,8 @@ impl GroupSpec {
         let order = match aggregate {
             None => vec![by("lambda g: g['key']".to_owned(), descending)],
             Some(name) => vec![
-                by(format!("lambda g: '{name}' not in g"), false),
-                by(format!("lambda g: g.get('{name}')"), descending),
+                by(format!("lambda g: g['{name}'] is None"), false),
+                by(format!("lambda g: g['{name}']"), descending),
             ],
         };
         let steps = [
@@ -128,7 +128,7 @@ impl Groups {
         Ok(Some(group))
     }
 
-    /// The documents on which a lambda raised an exception; complete after the last group.
+    /// The documents that were skipped; complete after the last group.
     pub fn skipped(&self) -> SkippedDocuments {
         self.results.skipped()
     }

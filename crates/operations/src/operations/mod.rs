@@ -99,6 +99,18 @@ impl Documents {
         Documents { database, reading, ..self }
     }
 
+    /// The same documents, whose requests [skip errors](Database::skip_errors) if `skips`.
+    pub fn skip_errors(self, skips: bool) -> Documents {
+        if !skips {
+            return self;
+        }
+        Documents {
+            client: self.client.skip_errors(),
+            database: self.database.skip_errors(),
+            ..self
+        }
+    }
+
     /// The same documents for one write, which has an idempotency key ([`Client::named`]).
     pub fn with_key(self, key: IdempotencyKey) -> Documents {
         let client = self.client.named(key.name());

@@ -47,10 +47,9 @@ async fn all(mut groups: Groups) -> Vec<(String, Vec<Value>)> {
 #[tokio::test]
 async fn groups_are_joined_sorted_and_cut_as_in_a_model() {
     let (_cluster, items) = items().await;
-    let mut sums: BTreeMap<i128, Option<i128>> = BTreeMap::new();
+    let mut sums: BTreeMap<i128, i128> = BTreeMap::new();
     for at in 0..DOCUMENTS {
-        let sum = sums.entry(at % 3_000).or_default();
-        *sum = number(at).map(|n| sum.unwrap_or(0) + 2 * n);
+        *sums.entry(at % 3_000).or_default() += 2 * number(at).unwrap_or(0);
     }
     let mut parameters = Parameters::default();
     parameters.set("factor", &2);
@@ -66,25 +65,23 @@ async fn groups_are_joined_sorted_and_cut_as_in_a_model() {
         (Some(1), true, Some(0)),
         (Some(0), true, Some(2_000)),
     ] {
-        let mut expected: Vec<(i128, Option<i128>)> = sums.clone().into_iter().collect();
+        let mut expected: Vec<(i128, i128)> = sums.clone().into_iter().collect();
         let sign = if descending { -1 } else { 1 };
         match aggregate {
             None => expected.sort_by_key(|(key, _)| sign * key),
-            Some(1) => expected.sort_by_key(|(_, sum)| (sum.is_none(), sum.map(|sum| sign * sum))),
+            Some(1) => expected.sort_by_key(|(_, sum)| sign * sum),
             // All counts are equal.
             Some(_) => {}
         }
         expected.truncate(limit.unwrap_or(usize::MAX));
-        let row = |(key, sum): (i128, Option<i128>)| {
-            (format!("{key}.0"), vec![Value::Int(2), sum.map_or(Value::Null, Value::Int)])
-        };
+        let row =
+            |(key, sum): (i128, i128)| (format!("{key}.0"), vec![Value::Int(2), Value::Int(sum)]);
         let expected: Vec<_> = expected.into_iter().map(row).collect();
 
         let (order, limit) = (GroupOrder { aggregate, descending }, limit.map(|it| it as u64));
         for reading in [Reading::Latest, Reading::AtOneMoment] {
             let spec = GroupSpec { order, limit, ..spec.clone() };
             let groups = items.clone().reading(reading).group(spec).await.expect("it is valid");
-            assert_eq!(groups.skipped().count, 1_200);
             assert!(all(groups).await == expected, "{order:?} {limit:?} {reading:?}");
         }
     }

@@ -46,6 +46,10 @@ pub struct IndexInfo {
     pub documents_done: u64,
     /// The number of all documents.
     pub documents: u64,
+    /// The number of documents that do not fit a search index which is ready, so that each search
+    /// reads them: vectors of another length or of zeros, very long texts, and those on which its
+    /// lambda raises.
+    pub unindexed: u64,
 }
 
 /// An index about to be created; await it.
@@ -409,6 +413,7 @@ impl<T: FromDocument> Database<T> {
                 entries: 0,
                 documents_done: 0,
                 documents: 0,
+                unindexed: 0,
             };
             for part in parts {
                 if part.is_none_or(|part| part.state == IndexState::Building) {
@@ -418,6 +423,7 @@ impl<T: FromDocument> Database<T> {
                 sum.entries += part.entries;
                 sum.documents_done += part.documents_done;
                 sum.documents += part.documents;
+                sum.unindexed += part.unindexed;
             }
             sum
         });

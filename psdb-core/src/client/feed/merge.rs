@@ -33,7 +33,7 @@ use crate::client::route::feed_poll::{FeedPoll, Polled};
 use crate::client::route::reader_memory::Reservation;
 use crate::env::{Env, Instant};
 use crate::protocol::{Cause, FeedPage, FeedRecord, SkippedDocuments, Stamp, Wanted};
-use crate::types::{DatabaseId, PlantedBug, Result, ShardId, is_planted};
+use crate::types::{DatabaseId, DocumentId, PlantedBug, Result, ShardId, is_planted};
 
 /// How long a shard waits for records, and the least time between two batches without events.
 const WAIT: Duration = Duration::from_secs(1);
@@ -47,6 +47,8 @@ pub(super) struct Merge {
     token: Token,
     /// What the filter has skipped since this was last taken.
     pub(super) skipped: SkippedDocuments,
+    /// The exception of a change that the token has passed, if the reader does not skip errors.
+    pub(super) raised: Option<(DocumentId, String)>,
     /// The memory of the last batch, if that is large.
     pub(super) reserved: Option<Reservation>,
     /// When the last batch was returned.
@@ -99,6 +101,7 @@ impl Merge {
             source,
             token,
             skipped: SkippedDocuments::default(),
+            raised: None,
             reserved: None,
             has_advanced: false,
         }
@@ -124,13 +127,14 @@ impl Merge {
             } else {
                 Env::cooperate().await;
                 poll_fn(|context| self.receive(context)).await?;
-                if self.choose().is_some() {
+                if self.raised.is_none() && self.choose().is_some() {
                     continue;
                 }
             }
 
             let now = self.source.database.router().env().instant();
-            if !events.is_empty() || self.has_advanced && now.elapsed_since(self.returned) >= WAIT {
+            let is_due = self.has_advanced && now.elapsed_since(self.returned) >= WAIT;
+            if !events.is_empty() || is_due || self.raised.is_some() {
                 self.returned = now;
                 self.has_advanced = false;
                 return Ok(FeedBatch { events, token: Some(self.token.clone()) });
@@ -286,7 +290,8 @@ impl Merge {
     /// Replaces the page of a lane by the next.
     fn begin_page(&mut self, number: usize, polled: Arc<Polled>) -> Result<()> {
         let (lane, page) = (&mut self.lanes[number], &polled.page);
-        if page.skipped.count > 0 && page.end > lane.counted {
+        if page.skipped.count > 0 && page.end > lane.counted && self.source.database.skips_errors()
+        {
             self.skipped.add(page.skipped.clone());
             lane.counted = page.end;
         }
@@ -317,6 +322,9 @@ impl Merge {
             let place = &mut self.token.stamps[number];
             self.has_advanced |= *place < polled.page.end;
             *place = polled.page.end.max(*place);
+            if !self.source.database.skips_errors() {
+                self.raised = self.raised.take().or_else(|| polled.page.skipped.first.clone());
+            }
         }
         Ok(())
     }

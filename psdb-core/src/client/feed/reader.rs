@@ -20,7 +20,7 @@ use super::{Event, EventKind, FeedBatch};
 use crate::client::route::reader_memory::{Reservation, Slot};
 use crate::client::{Cursor, Document};
 use crate::protocol::SkippedDocuments;
-use crate::types::{Result, ShardId, Timestamp};
+use crate::types::{DocumentId, Error, Result, ShardId, Timestamp};
 
 /// A piece of a snapshot ends with the document with which it has this many bytes.
 const PIECE_BYTES: usize = 256 << 10;
@@ -29,7 +29,7 @@ const MAX_RESTART_PAUSE: Duration = Duration::from_millis(200);
 
 /// The changes of a database, as a [`Stream`] without an end.
 ///
-/// After an error for which [`crate::Error::is_retryable`] is true, it goes on where it was. It
+/// After an error for which [`Error::is_retryable`] is true, it goes on where it was. It
 /// ends after any other error, and after an error inside its snapshot.
 pub struct Feed {
     source: FeedSource,
@@ -40,6 +40,8 @@ pub struct Feed {
     slot: Arc<Slot>,
     skipped: SkippedDocuments,
     counted: Vec<Counted>,
+    /// The error that follows the last batch.
+    raised: Option<Error>,
     /// The memory of the last batch, until the caller asks for the next.
     reserved: Option<Reservation>,
 }
@@ -69,6 +71,8 @@ struct Progress {
     batch: FeedBatch,
     /// What was skipped since the batch before.
     skipped: SkippedDocuments,
+    /// The document and the exception of a change that the token has passed.
+    raised: Option<(DocumentId, String)>,
     counted: Vec<Counted>,
     reserved: Option<Reservation>,
     /// Where the token is, if that is a later layout.
@@ -88,7 +92,8 @@ impl Feed {
             snapshot.map_or(Phase::BeforeChanges, |it| Phase::Snapshot(it.steps(token.clone())));
         let slot = source.database.router().reader_memory.add_reader();
         let skipped = SkippedDocuments::default();
-        Feed { source, shards, token, phase, slot, skipped, counted: Vec::new(), reserved: None }
+        let counted = Vec::new();
+        Feed { source, shards, token, phase, slot, skipped, counted, raised: None, reserved: None }
     }
 
     /// Waits for the next batch. If the future is dropped, no batch is lost.
@@ -102,7 +107,8 @@ impl Feed {
         (!has_none).then(|| self.token.to_text())
     }
 
-    /// The changes and documents on which the filter has raised, or has exceeded a limit, so far.
+    /// The changes and documents that [`crate::Database::skip_errors`] has left out so far. The
+    /// filter has raised on them, or has exceeded a limit.
     pub fn skipped(&self) -> SkippedDocuments {
         self.skipped.clone()
     }
@@ -133,6 +139,7 @@ impl Feed {
                 let step = merge.next().await.map(|batch| Progress {
                     batch,
                     skipped: std::mem::take(&mut merge.skipped),
+                    raised: merge.raised.take(),
                     counted: merge.counted(),
                     reserved: merge.reserved.take(),
                     layout: merge.layout_after(known).map(Box::new),
@@ -149,17 +156,24 @@ impl Stream for Feed {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.reserved = None;
+        let raised = self.raised.take();
         let (step, is_in_snapshot) = match &mut self.phase {
+            _ if let Some(raised) = raised => (Some(Err(raised)), false),
             Phase::Snapshot(steps) => (ready!(steps.poll_next_unpin(context)), true),
             Phase::BeforeChanges | Phase::Changes => (ready!(self.poll_changes(context)), false),
             Phase::Ended { .. } => (None, false),
         };
         let Some(step) = step else { return Poll::Ready(None) };
-        let batch = step.map(|Progress { batch, skipped, counted, reserved, layout }| {
+        let batch = step.map(|Progress { batch, skipped, raised, counted, reserved, layout }| {
             if let Some(layout) = layout {
                 (self.source, self.shards) = *layout;
             }
             self.skipped.add(skipped);
+            self.raised = raised.zip(batch.token.as_ref()).map(|((id, raised), token)| {
+                let raised =
+                    format!("{raised}; the token behind this change is {}", token.to_text());
+                Error::LambdaRaised { id, raised }
+            });
             (self.counted, self.reserved) = (counted, reserved);
             batch
         });
@@ -203,7 +217,14 @@ impl SnapshotScan {
                     let events = documents.into_iter().map(event).collect();
                     (FeedBatch { events, token: None }, SkippedDocuments::default())
                 };
-                Progress { batch, skipped, counted: Vec::new(), reserved: None, layout: None }
+                Progress {
+                    batch,
+                    skipped,
+                    raised: None,
+                    counted: Vec::new(),
+                    reserved: None,
+                    layout: None,
+                }
             });
             Some((step, (cursor, token, reserved)))
         };

@@ -188,7 +188,8 @@ impl FeedSource {
     }
 
     pub(super) fn request(&self, stamp: Stamp, wanted: Wanted, wait: Duration) -> FeedRequest {
-        FeedRequest { database: self.id, feed: self.feed, stamp, wanted, wait }
+        let skips_errors = self.database.skips_errors();
+        FeedRequest { database: self.id, feed: self.feed, stamp, wanted, wait, skips_errors }
     }
 
     /// Waits until this reader may take this many bytes.
@@ -336,9 +337,9 @@ impl FeedSource {
         };
 
         let programs = BoundPrograms::new(router.programs(), filter.bindings.clone());
-        let (skips, filter) = (!filter.strict, programs.compile(Purpose::Filter, &filter.text)?);
+        let (is_strict, filter) = (filter.strict, programs.compile(Purpose::Filter, &filter.text)?);
         let select = move |meter: Meter| {
-            let meter = meter.skipping_costly(skips);
+            let meter = meter.of_feed(is_strict);
             let mut kept = Vec::new();
             for mut delta in record.deltas(&|document| router.received(document))? {
                 if delta.test(&filter, &mut Skipped::default(), &meter)? {

@@ -91,17 +91,20 @@ impl<T> Database<T> {
 
 impl Watch {
     /// Keeps the events in which a lambda matches the document before or after. The shards run it.
+    ///
+    /// If it raises, the feed ends with [`Error::LambdaRaised`]. [`Feed::token`] is then behind
+    /// that change.
     pub fn filter(self, filter: impl Into<Lambda>) -> Watch {
         Watch { filter: Some(filter.into()), ..self }
     }
 
-    /// Ends with [`Error::LambdaRaised`] if the filter raises. Otherwise that counts as no match.
+    /// Evaluates the filter as Python does, as [`crate::client::Find::strict`] does.
     pub fn strict(self) -> Watch {
         Watch { is_strict: true, ..self }
     }
 
     /// Begins after a token of this database, from any client and with any filter. The token of a
-    /// live query or a snapshot keeps the value of `now`.
+    /// snapshot keeps the value of `now`.
     pub fn after(self, token: impl Into<String>) -> Watch {
         Watch { start: Start::After(token.into()), ..self }
     }
@@ -135,7 +138,13 @@ impl Watch {
         let now = resumed.as_ref().and_then(|token| token.now);
         let now = now.unwrap_or_else(|| self.database.router().env().now());
         let wanted = self.compile(now)?;
-        let now = self.keeps_now(&wanted).then_some(now);
+        let uses_now = wanted.filter().is_some_and(|filter| filter.bindings.uses_now());
+        if uses_now && self.is_live {
+            let reason = "a live query cannot use the current time, because documents would enter \
+                          and leave without a change; pass a fixed time as a parameter";
+            return Err(Error::InvalidRequest { reason: reason.into() });
+        }
+        let now = (uses_now && matches!(self.start, Start::Snapshot)).then_some(now);
         match resumed {
             Some(token) => self.resume(Token { now: token.now.or(now), ..token }, &wanted).await,
             None => self.begin(wanted, now).await,
@@ -149,13 +158,7 @@ impl Watch {
         let mut text = arguments.take(Purpose::Filter, filter);
         let texts = [Some(&mut text), None, None];
         let bindings = arguments.check(router.programs(), texts, now)?;
-        Ok(Wanted::Matching(ReadFilter { text, bindings, strict: self.is_strict }))
-    }
-
-    /// Whether its tokens get the value of `now`.
-    fn keeps_now(&self, wanted: &Wanted) -> bool {
-        let uses_now = matches!(wanted, Wanted::Matching(filter) if filter.bindings.uses_now());
-        uses_now && (self.is_live || matches!(self.start, Start::Snapshot))
+        Ok(Wanted::Matching(ReadFilter::new(text, bindings, self.is_strict)))
     }
 
     async fn begin(&self, wanted: Wanted, now: Option<Timestamp>) -> Result<Feed> {

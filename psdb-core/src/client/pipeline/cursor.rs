@@ -11,7 +11,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::unfold;
 use tokio::sync::Mutex;
 
-use super::notes::Notes;
+use super::mistakes::MistakeSearch;
 use super::stages::Stage;
 use crate::client::ResultStream;
 use crate::env::Env;
@@ -39,13 +39,13 @@ struct Page {
 /// Reads the pages of the last stage.
 struct Pager {
     last: Box<dyn Stage>,
-    notes: Notes,
+    mistakes: MistakeSearch,
     /// What was reported before its stages began.
     before: Report,
     env: Env,
     /// That of each page.
     timeout: Duration,
-    /// A strict pipeline reads one page ahead, so that it fails instead of returning its last.
+    /// The next page, if the pipeline may have a mistake. That takes the place of its last page.
     ahead: Option<Page>,
 }
 
@@ -65,7 +65,7 @@ impl Pager {
             Some(page) => page,
             None => self.read().await?,
         };
-        if self.notes.is_strict && page.records.is_some() {
+        if self.mistakes.may_fail() && page.records.is_some() {
             self.ahead = Some(Box::pin(self.read()).await?);
         }
         Ok(page)
@@ -80,7 +80,10 @@ impl Pager {
         }
         let mut report = self.before.clone();
         report.add_later(&self.last.report());
-        let notes = if records.is_none() { self.notes.of(&report).await? } else { Vec::new() };
+        if records.is_none() && self.mistakes.may_fail() {
+            Box::pin(self.mistakes.check(&report)).await?;
+        }
+        let notes = if records.is_none() { self.mistakes.notes(&report) } else { Vec::new() };
         Ok(Page { records, report, notes })
     }
 }
@@ -88,12 +91,12 @@ impl Pager {
 impl Results {
     pub(super) fn new(
         last: Box<dyn Stage>,
-        (notes, before): (Notes, Report),
+        (mistakes, before): (MistakeSearch, Report),
         (env, timeout): (Env, Duration),
         age: Duration,
     ) -> Results {
         let report = last.report();
-        let pager = Pager { last, notes, before, env, timeout, ahead: None };
+        let pager = Pager { last, mistakes, before, env, timeout, ahead: None };
         let pages = unfold(pager, |mut pager| async move { Some((pager.next().await, pager)) });
         let pages = Some(Mutex::new(pages.boxed()));
         Results { pages, page: Records::default(), report, notes: Vec::new(), age }
@@ -191,15 +194,13 @@ impl<V> PipelineCursor<V> {
         self.results.age
     }
 
-    /// The results on which a lambda raised an exception; complete after the last result. One that
-    /// comes from no document is named by the beginning of its JSON.
+    /// The results that [`crate::Database::skip_errors`] has left out; complete after the last
+    /// result. One that comes from no document is named by the beginning of its JSON.
     pub fn skipped(&self) -> SkippedDocuments {
         self.results.skipped()
     }
 
-    /// After the last result, one sentence for each field that a step names and none of its inputs
-    /// had, and for each join whose keys could not match. A strict pipeline fails instead, with
-    /// [`crate::Error::InvalidRequest`].
+    /// After the last result, what reading its files has shown, such as the delimiter of a table.
     pub fn notes(&self) -> &[String] {
         &self.results.notes
     }

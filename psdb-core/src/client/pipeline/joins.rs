@@ -31,6 +31,7 @@ impl Reader {
         room: &mut Option<u64>,
         loads: bool,
     ) -> Result<()> {
+        join.skips_errors = self.database.skips_errors();
         let other = self.sibling(&join.database);
         let path = read_field_path(&join.path)?;
         let too_large = || {

@@ -13,7 +13,7 @@ mod cursor;
 mod explain;
 mod insert;
 mod joins;
-mod notes;
+mod mistakes;
 mod prepare;
 mod read_ahead;
 mod reader;
@@ -233,8 +233,7 @@ impl<V> Pipeline<V> {
         self
     }
 
-    /// Fails with [`crate::Error::LambdaRaised`] when a lambda raises an exception, instead of
-    /// skipping the result.
+    /// Evaluates its lambdas as Python does, as [`super::Find::strict`] does.
     pub fn strict(mut self) -> Self {
         self.request.spec.strict = true;
         self

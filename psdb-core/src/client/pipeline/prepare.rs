@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::cursor::Results;
 use super::joins::SENT_BYTES;
-use super::notes::Notes;
+use super::mistakes::MistakeSearch;
 use super::reader::{Files, Reader};
 use super::rerun::Rerunning;
 use super::sources::{Appending, Giving, Reading};
@@ -66,6 +66,8 @@ impl Request {
             plan.steps.pop_back();
             let target = self.database.sibling(&name);
             target.check_target().await.map_err(|error| label.blame(error.into()))?;
+            // A misspelt field must not be found after the first results are stored.
+            MistakeSearch::new(&source, &plan).check(&Report::default()).await?;
             let mut results = source.start(plan, before).await?;
             target.insert_results(&mut results, &label).await?;
             Ok(results)
@@ -122,7 +124,7 @@ impl Request {
         Ok(Prepared { source, plan, before })
     }
 
-    /// The first source. If it `runs` at one moment, all databases have one snapshot.
+    /// The first source. If it `runs` with several databases, they have one snapshot.
     async fn reader(&self, files: &[&str], runs: bool) -> Result<Reader> {
         let Request { database, spec, max_age, .. } = self;
         let router = database.router();
@@ -135,12 +137,15 @@ impl Request {
 
         let (mut database, mut max_age) = (database.clone(), *max_age);
         let others: Vec<_> = spec.joined().filter(|name| !files.contains(name)).collect();
-        // A union starts late, and must not return what its own pipeline has inserted by then.
+        // Each source is read at another time. A union must also not return what its own pipeline
+        // has inserted by then.
         let reads_own_results = spec.steps.iter().any(|step| matches!(step, Step::Union(_)))
             && spec.target().is_some_and(|target| others.contains(&target));
         let needs_snapshot = match database.scope() {
             Scope::OneMoment => !others.is_empty(),
-            scope => reads_own_results && scope.stands_alone(),
+            Scope::Plain if max_age.is_some() => reads_own_results,
+            Scope::Plain => others.len() + first.iter().count() > 1 || reads_own_results,
+            Scope::Snapshot(_) | Scope::Transaction(_) => false,
         };
         if runs && needs_snapshot {
             let names = others.into_iter().chain(first).map(str::to_owned).collect();
@@ -227,7 +232,7 @@ impl Reader {
     /// report.
     pub(super) fn start(&self, mut plan: Plan, before: Report) -> BoxFuture<'_, Result<Results>> {
         Box::pin(async move {
-            let notes = Notes::new(self, &plan);
+            let mistakes = MistakeSearch::new(self, &plan);
             let mut age = Duration::ZERO;
             let given = plan.steps.pop_front_if(|(_, step)| matches!(step, Planned::Given(_)));
             let mut last: Box<dyn Stage> = match (given, self.file()) {
@@ -261,7 +266,7 @@ impl Reader {
                     }
                 };
             }
-            Ok(Results::new(last, (notes, before), (self.env.clone(), self.timeout()), age))
+            Ok(Results::new(last, (mistakes, before), (self.env.clone(), self.timeout()), age))
         })
     }
 

@@ -68,10 +68,20 @@ impl Reader {
     /// The documents of a database that match, or all, in the order of their ids. A file returns
     /// all in its own order.
     pub(super) async fn find(&self, filter: Option<Lambda>) -> Result<ReadDocuments> {
+        self.find_at_most(filter, None).await
+    }
+
+    /// As [`Reader::find`]. A database returns at most `limit` documents.
+    pub(super) async fn find_at_most(
+        &self,
+        filter: Option<Lambda>,
+        limit: Option<u64>,
+    ) -> Result<ReadDocuments> {
         if let Some(file) = self.file() {
             return Ok(ReadDocuments::File(file.read(), Vec::new().into_iter()));
         }
-        let find = Find::<Document>::new(self.database.clone(), filter);
+        let mut find = Find::<Document>::new(self.database.clone(), filter);
+        find.spec.limit = limit;
         Find { max_age: self.max_age, ..find }.merge(None, false).await.map(ReadDocuments::Database)
     }
 }

@@ -91,7 +91,8 @@ impl Shards {
             let part =
                 ShardPart { segment: segment.clone(), hidden: Vec::new(), deny_full_scan: false };
             let (router, cancel) = (shards.router.clone(), Cancel::default());
-            let meter = cancel.meters();
+            let (usual, skips_errors) = (cancel.meters(), database.skips_errors());
+            let meter = move || usual().skipping_errors(skips_errors);
             let begin =
                 move || part.begin(own.after.clone(), (router.programs(), router.env()), &meter);
             let deadline = (shards.router.deadline(timeout), timeout);
@@ -104,7 +105,7 @@ impl Shards {
 
     fn add_page(&mut self, number: usize, page: RecordPage) -> Result<()> {
         let part = &mut self.parts[number];
-        let RecordPage { records, cursor, report } = page;
+        let RecordPage { records, cursor, report, .. } = page;
         let records = Records::new(records);
         if !self.router.is_within_process() {
             self.end.check(records.clone())?;

@@ -170,7 +170,8 @@ impl Computing {
         let cancel = Cancel::default();
         // Only a segment that passes its rows on may need fewer than all.
         let input = if segment.end.1 == End::Pass { input } else { read_ahead(input, source) };
-        let runner = Runner::new(segment, &source.env, cancel.meters()());
+        let meter = cancel.meters()().skipping_errors(source.database.skips_errors());
+        let runner = Runner::new(segment, &source.env, meter);
         Computing { input, source: source.clone(), runner: Some(Box::new(runner)), _cancel: cancel }
     }
 }

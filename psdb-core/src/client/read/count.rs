@@ -20,7 +20,7 @@ use crate::types::{Result, Value};
 pub struct Count {
     /// How many documents match.
     pub count: u64,
-    /// Documents on which the lambda raised; they do not match.
+    /// The documents that [`Database::skip_errors`] has left out.
     pub skipped: SkippedDocuments,
 }
 
@@ -118,15 +118,15 @@ impl Database {
 
             if let Some(own) = own {
                 let [filter, ..] = lambdas;
+                let skips_errors = self.skips_errors();
                 let count = move |meter: Meter| {
-                    let count = |documents| count_within(documents, filter.as_ref(), &meter);
-                    Ok((count(&own.before)?, count(&own.after)?))
+                    let meter = meter.skipping_errors(true);
+                    let before = count_within(&own.before, filter.as_ref(), &meter)?;
+                    let meter = meter.skipping_errors(skips_errors);
+                    Ok((before, count_within(&own.after, filter.as_ref(), &meter)?))
                 };
                 let (before, after) = self.router().compute(Arc::new(count)).await?;
-                let Count { count, skipped } = &mut sum.value;
-                *count = count.saturating_sub(before.count);
-                skipped.count = skipped.count.saturating_sub(before.skipped.count);
-                skipped.first = skipped.first.take().filter(|_| skipped.count > 0);
+                sum.value.count = sum.value.count.saturating_sub(before.count);
                 sum.value.add(after.count, SkippedDocuments::of(after.skipped));
             }
             Ok(sum)

@@ -177,7 +177,7 @@ impl<T: FromDocument> Cursor<T> {
     /// [`crate::Error::CursorExpired`] when a worker with further results was restarted, or
     /// needed the room of a cursor that was not read, [`crate::Error::Unavailable`] with the shard
     /// that did not answer, [`crate::Error::DeadlineExceeded`] when the next results took longer
-    /// than this client's timeout, [`crate::Error::LambdaRaised`] if the query is strict,
+    /// than this client's timeout, [`crate::Error::LambdaRaised`],
     /// [`crate::Error::InvalidDocument`] when a document does not fit `T`.
     pub async fn next(&mut self) -> Option<Result<T>> {
         let next = self.merge.next().await.transpose()?;
@@ -231,7 +231,7 @@ impl<T: FromDocument> Cursor<T> {
         self.merge.age
     }
 
-    /// Documents on which a lambda raised an error, in the results read so far.
+    /// The documents that [`crate::Database::skip_errors`] has left out so far.
     pub fn skipped(&self) -> SkippedDocuments {
         self.merge.skipped()
     }
@@ -281,7 +281,7 @@ impl<V> SelectedCursor<V> {
         self.merge.age
     }
 
-    /// Documents on which a lambda raised an error, in the results read so far.
+    /// The documents that [`crate::Database::skip_errors`] has left out so far.
     pub fn skipped(&self) -> SkippedDocuments {
         self.merge.skipped()
     }

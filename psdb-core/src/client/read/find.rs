@@ -22,7 +22,7 @@ use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::protocol::{After, Order, Query};
 use crate::query::search::ScoredWords;
 use crate::query::{
-    Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments, PlanTree,
+    Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, Meter, PendingDocuments, PlanTree,
     Program, Purpose, QuerySpec, compile_query, query_may_score, query_parameter_bytes,
 };
 use crate::transport::BoxFuture;
@@ -92,8 +92,7 @@ impl<T: FromDocument> Find<T> {
     }
 
     /// Sorts the results by the value that the lambda returns for each: null, numbers, strings,
-    /// arrays, objects; equal ones by `_id`. A document on which the lambda raises an error is
-    /// skipped.
+    /// arrays, objects; equal ones by `_id`. An unknown key is null.
     pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
         self.spec.sort = Some(key.into());
         self
@@ -117,11 +116,8 @@ impl<T: FromDocument> Find<T> {
         self
     }
 
-    /// Fails the query when a lambda raises an error on a document, instead of skipping the
-    /// document.
-    ///
-    /// The error is [`crate::Error::LambdaRaised`]. It comes as soon as a shard reads such a
-    /// document, even if a limit would have excluded it.
+    /// Evaluates the lambdas as Python does: nothing is unknown, so a missing field and a `None` in
+    /// the wrong place raise [`crate::Error::LambdaRaised`]. The query uses no index.
     pub fn strict(mut self) -> Self {
         self.spec.strict = true;
         self
@@ -129,8 +125,7 @@ impl<T: FromDocument> Find<T> {
 
     /// Returns the value of the lambda for each document, any JSON value, instead of the document.
     ///
-    /// The shards evaluate the lambda. The order is still that of the documents. A document on
-    /// which the lambda raises an error is skipped.
+    /// The shards evaluate the lambda. The order is still that of the documents.
     pub fn select(mut self, lambda: impl Into<Lambda>) -> Select {
         self.spec.select = Some(lambda.into());
         Select { find: self.untyped(), read: Ok }
@@ -200,7 +195,6 @@ impl<T: FromDocument> Find<T> {
     /// let scan = plan.find("scan").expect("there is no index");
     /// assert_eq!(scan.get("documents_read"), Some(&Value::Int(3)));
     /// assert_eq!(scan.get("results"), Some(&Value::Int(1)));
-    /// assert_eq!(scan.get("skipped"), Some(&Value::Int(1)));
     /// assert!(plan.find("analyzed").is_some_and(|step| step.get("micros").is_some()));
     /// # Ok::<(), psdb_core::Error>(())
     /// # })?;
@@ -346,7 +340,9 @@ impl Find<Document> {
             let Asked { database, query, .. } = asked;
             if let Some(own) = own {
                 let documents = own.after.clone();
-                let find = move |meter| {
+                let skips_errors = database.skips_errors();
+                let find = move |meter: Meter| {
+                    let meter = meter.skipping_errors(skips_errors);
                     let after = query.after.clone().map(|after| (after.key, after.id));
                     let found = Execution::of(documents.clone(), &query.asked(&lambdas));
                     all_results(found.after(after).metered(meter))

@@ -68,8 +68,7 @@ impl GroupBy {
         self
     }
 
-    /// Fails the query with [`crate::Error::LambdaRaised`] when a lambda raises an error on a
-    /// document, instead of skipping the document.
+    /// Evaluates its lambdas as Python does, as [`crate::client::Find::strict`] does.
     pub fn strict(mut self) -> Self {
         self.strict = true;
         self
@@ -137,7 +136,7 @@ impl GroupCursor {
         self.0.age
     }
 
-    /// Documents on which a lambda raised an error; they are in no group.
+    /// The documents that [`Database::skip_errors`] has left out.
     pub fn skipped(&self) -> SkippedDocuments {
         self.0.skipped()
     }

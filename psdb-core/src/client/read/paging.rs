@@ -37,7 +37,7 @@ pub struct ResultPage<T> {
     /// The token for the next page ([`FindPage::page`]); `None` on the last page. It is valid for
     /// an hour.
     pub next_token: Option<String>,
-    /// Documents on which a lambda raised an error while this page was read.
+    /// The documents that [`crate::Database::skip_errors`] has left out of this page.
     pub skipped: SkippedDocuments,
 }
 

@@ -8,6 +8,9 @@
 //! 1. The result has an answer of each shard, in the order of shards, or is the failure of the
 //!    first shard that failed.
 //! 2. The database's settings are at most some seconds old, if the masters answer.
+//! 3. The answers to a query show no half of a transaction, unless it is a stale read in a cluster.
+//!    The shards that were behind the others are asked again. If that does not help, all read a
+//!    consistent snapshot.
 //!
 //! **See also:** `route::lookup`, which sends a short query in one request to each worker.
 
@@ -22,9 +25,14 @@ use crate::client::route::query_handle::QueryHandle;
 use crate::client::scope::Scope;
 use crate::env::Instant;
 use crate::protocol::shard_calls::ShardCall;
-use crate::protocol::{DatabaseEntry, Reads, ShardEnvelope, ShardResponse};
+use crate::protocol::{DatabaseEntry, Reads, ShardEnvelope, ShardResponse, Votes};
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, PlantedBug, Result, ShardId, is_planted};
+
+/// How often a query asks the shards that were behind.
+const CATCH_UP_ROUNDS: usize = 2;
+/// After a longer round the other shards are behind in turn, so a query takes a snapshot at once.
+const SHORT_ROUND: Duration = Duration::from_millis(50);
 
 /// One shard's answer to a request that was sent to all shards.
 pub(crate) struct ShardAnswer<R = ShardResponse> {
@@ -57,7 +65,9 @@ impl Database {
     ) -> Result<Vec<ShardAnswer<C::Response>>> {
         let request = |info: &DatabaseEntry| {
             handle.inspect(|handle| handle.direct_to(info.id));
-            call(info).into()
+            let mut request: ShardEnvelope = call(info).into();
+            request.options.skips_errors = self.skips_errors();
+            request
         };
         let answers = self.ask_shards(max_age, handle, &request).await?;
         let mut typed = Vec::with_capacity(answers.len());
@@ -110,50 +120,95 @@ impl Database {
                 let mut request = request(&route.info);
                 request.options.max_age = max_age;
                 async move {
-                    let shards = &route.info.shards;
-                    let router = self.router();
-                    let is_spread = shards.len() > 1;
-                    if is_spread
-                        && matches!(self.scope(), Scope::OneMoment)
-                        && reads_documents(&request)
+                    let is_spread = route.info.shards.len() > 1;
+                    let is_moment = matches!(self.scope(), Scope::OneMoment);
+                    if !(is_spread && is_moment && reads_documents(&request))
+                        && let Some(answers) =
+                            self.ask_apart(&route.info.shards, &request, handle, deadline).await?
                     {
-                        return self
-                            .ask_at_one_moment(&route.info, &request, handle, deadline)
-                            .await;
+                        return Ok(answers);
                     }
-
-                    let finishes = || is_spread.then(|| router.finishes());
-                    let before = finishes();
-                    let replies = match max_age {
-                        None => router.ask_leaders(shards, &request, handle, deadline).await,
-                        Some(_) => {
-                            let ask = |shard: &ShardId| {
-                                router.ask_for(handle, *shard, &request, deadline)
-                            };
-                            join_all(shards.iter().map(ask)).await
-                        }
-                    };
-
-                    let mut answers = Vec::with_capacity(replies.len());
-                    for (shard, reply) in shards.iter().copied().zip(replies) {
-                        if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
-                            continue;
-                        }
-                        let ReplicaAnswer { response, age, at } = reply?;
-                        answers.push(ShardAnswer { shard, response, age, at });
-                    }
-
-                    // In an embedded database no query shows half of a transaction.
-                    if finishes() != before && reads_documents(&request) {
-                        return self
-                            .ask_at_one_moment(&route.info, &request, handle, deadline)
-                            .await;
-                    }
-                    Ok(answers)
+                    self.ask_at_one_moment(&route.info, &request, handle, deadline).await
                 }
             });
             asked.await
         })
+    }
+
+    /// The answers of each shard from a state of its own; `None` if they split a transaction.
+    async fn ask_apart(
+        &self,
+        shards: &[ShardId],
+        request: &ShardEnvelope,
+        handle: Option<&QueryHandle>,
+        deadline: Instant,
+    ) -> Result<Option<Vec<ShardAnswer>>> {
+        let (router, is_stale) = (self.router(), request.options.max_age.is_some());
+        let begun = router.env().instant();
+        let mut answers = self.ask_each(shards, request, handle, deadline).await?;
+        let is_embedded = || router.finishes().is_some();
+        if shards.len() == 1 || is_stale && !is_embedded() || is_planted(PlantedBug::HorizonIgnored)
+        {
+            return Ok(Some(answers));
+        }
+
+        // A leader that is asked after a vote was seen has it, also if a recovery has cut its log.
+        let mut met = Votes::default();
+        for round in 0.. {
+            let mut needs = Votes::default();
+            for horizon in answers.iter().filter_map(|answer| answer.response.horizon()) {
+                needs.join(&horizon.needs);
+            }
+            let is_behind = |ShardAnswer { shard, response, .. }: &&ShardAnswer| {
+                response
+                    .horizon()
+                    .is_some_and(|it| needs.of(*shard) > it.applied.max(met.of(*shard)))
+            };
+            let behind: Vec<_> = answers.iter().filter(is_behind).map(|it| it.shard).collect();
+            if behind.is_empty() {
+                break;
+            }
+            let is_long = router.env().instant().elapsed_since(begun) > SHORT_ROUND;
+            if round == CATCH_UP_ROUNDS || is_long || is_stale {
+                return Ok(None);
+            }
+
+            for again in Box::pin(self.ask_each(&behind, request, handle, deadline)).await? {
+                met.add(again.shard, needs.of(again.shard));
+                if let Some(answer) = answers.iter_mut().find(|it| it.shard == again.shard) {
+                    *answer = again;
+                }
+            }
+        }
+        Ok(Some(answers))
+    }
+
+    /// Asks these shards once.
+    async fn ask_each(
+        &self,
+        shards: &[ShardId],
+        request: &ShardEnvelope,
+        handle: Option<&QueryHandle>,
+        deadline: Instant,
+    ) -> Result<Vec<ShardAnswer>> {
+        let router = self.router();
+        let replies = match request.options.max_age {
+            None => router.ask_leaders(shards, request, handle, deadline).await,
+            Some(_) => {
+                let ask = |shard: &ShardId| router.ask_for(handle, *shard, request, deadline);
+                join_all(shards.iter().map(ask)).await
+            }
+        };
+
+        let mut answers = Vec::with_capacity(replies.len());
+        for (shard, reply) in shards.iter().copied().zip(replies) {
+            if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
+                continue;
+            }
+            let ReplicaAnswer { response, age, at } = reply?;
+            answers.push(ShardAnswer { shard, response, age, at });
+        }
+        Ok(answers)
     }
 
     #[inline(never)]

@@ -22,11 +22,11 @@ use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
 use crate::protocol::{
     FeedOrder, ReadFrom, Receipt, RequestOwner, Seen, ShardResponse, TransactionId,
-    TransactionPart, TransactionRequest, TransactionResponse, Writes, shard_calls,
+    TransactionPart, TransactionRequest, TransactionResponse, Votes, Writes, shard_calls,
 };
 use crate::sorted::SortedMap;
 use crate::transport::{BoxFuture, SmallWork};
-use crate::types::{DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_planted};
+use crate::types::{DatabaseId, Error, LogIndex, Outcome, PlantedBug, Result, ShardId, is_planted};
 
 /// How long leaders wait for the client before they decide a small transaction themselves.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -218,6 +218,9 @@ fn parts_of(
     parts
 }
 
+/// The order that a shard proposes with its yes, and the entry of that vote.
+type Yes = (FeedOrder, LogIndex);
+
 impl PrepareRound {
     async fn run(mut self) -> Result<()> {
         let parts = std::mem::take(&mut self.parts);
@@ -225,22 +228,29 @@ impl PrepareRound {
         let patience = parts.values().next().map_or(Duration::ZERO, |part| part.patience);
         let late = self.router.deadline(patience + LATE_AFTER);
         let locks: Vec<_> = parts.iter().map(|(shard, part)| ReadLock::of(*shard, part)).collect();
+        let writes_documents =
+            |part: &TransactionPart| part.writes.iter().any(|it| !it.database.is_hidden());
+        let writers: Vec<_> =
+            parts.iter().filter(|it| writes_documents(it.1)).map(|it| *it.0).collect();
         let votes = join_all(parts.into_iter().map(|(shard, part)| self.vote(shard, part))).await;
 
         let commits = votes.iter().all(Result::is_ok);
         let tells = if commits { !self.router.has_passed(late) } else { votes.iter().any(is_no) };
         if shards.len() > 1 && tells {
-            let mut order = FeedOrder::default();
+            let (mut order, mut entries) = (FeedOrder::default(), Votes::default());
             for (shard, vote) in shards.iter().zip(&votes) {
-                if let Ok(proposed) = vote {
+                if let Ok((proposed, index)) = vote {
                     order.join(*shard, proposed);
+                    if writers.len() > 1 && writers.contains(shard) {
+                        entries.add(*shard, *index);
+                    }
                 }
             }
             for ((shard, lock), _) in
                 shards.iter().zip(locks).zip(&votes).filter(|(_, vote)| !is_no(vote))
             {
-                let finish =
-                    TransactionRequest::Finish { id: self.id, commits, order: order.clone() };
+                let (order, votes) = (order.clone(), entries.clone());
+                let finish = TransactionRequest::Finish { id: self.id, commits, order, votes };
                 self.router.notify_ending(*shard, None, finish, lock);
             }
         }
@@ -256,7 +266,7 @@ impl PrepareRound {
         errors.min_by_key(weight).map_or(Ok(()), Err)
     }
 
-    async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<FeedOrder> {
+    async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<Yes> {
         let call = WriteCall::without_key(self.deadline);
         let mut write =
             self.router.begin_write((shard, DatabaseId(0)), call, 1).owned_by(self.owner);
@@ -266,7 +276,7 @@ impl PrepareRound {
     }
 
     /// The vote on the only part, if it needs no message.
-    async fn vote_at_once(&self) -> Option<Result<FeedOrder>> {
+    async fn vote_at_once(&self) -> Option<Result<Yes>> {
         let (shard, part) = self.parts.iter().next()?;
         let call = WriteCall::without_key(self.deadline);
         let response = self.router.write_at_once((*shard, &call), SmallWork::Vote(part)).await?;
@@ -280,7 +290,7 @@ fn stopped() -> Error {
 }
 
 /// Whether a shard has certainly not voted yes.
-fn is_no(vote: &Result<FeedOrder>) -> bool {
+fn is_no(vote: &Result<Yes>) -> bool {
     match vote {
         Ok(_) => false,
         Err(Error::TransactionApplied) => true,
@@ -288,11 +298,11 @@ fn is_no(vote: &Result<FeedOrder>) -> bool {
     }
 }
 
-/// The order of a yes, or the reason of a no.
-fn vote_in(shard: ShardId, response: ShardResponse) -> Result<FeedOrder> {
+/// A yes, or the reason of a no.
+fn vote_in(shard: ShardId, response: ShardResponse) -> Result<Yes> {
     match response {
-        ShardResponse::Transaction(TransactionResponse::Voted { refusal, order, .. }) => {
-            refusal.map_or(Ok(order), Err)
+        ShardResponse::Transaction(TransactionResponse::Voted { refusal, order, index }) => {
+            refusal.map_or(Ok((order, index)), Err)
         }
         _ => Err(shard_calls::unexpected(shard)),
     }

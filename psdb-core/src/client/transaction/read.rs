@@ -20,7 +20,7 @@ use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::QueryHandle;
 use crate::codec::EncodedDocument;
 use crate::protocol::shard_calls::{self, ShardCall as _};
-use crate::protocol::{DatabaseEntry, ReadFrom, Reads, Seen, ShardEnvelope, key_of};
+use crate::protocol::{DatabaseEntry, ReadFrom, Reads, Seen, ShardEnvelope, ShardRequest, key_of};
 use crate::query::PendingDocuments;
 use crate::sorted::SortedMap;
 use crate::transport::{BoxFuture, Found, SmallRead};
@@ -55,7 +55,12 @@ impl Transaction {
     ) -> Result<Vec<ShardAnswer>> {
         let _turn = self.turn().await?;
         let route = self.route(database).await?;
-        let request = request(&route.info);
+        let mut request = request(&route.info);
+        if matches!(request.request, ShardRequest::Query { .. } | ShardRequest::Count { .. }) {
+            let state = self.0.state.lock();
+            let stored = state.writes_to(database.name()).filter(|(_, it)| it.before.is_some());
+            request.options.replaced = stored.map(|(id, _)| id.clone()).collect();
+        }
         let asked = route.info.shards.iter().map(|shard| (*shard, request.clone()));
         self.read(asked.collect(), handle).await
     }

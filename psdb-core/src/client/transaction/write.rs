@@ -235,7 +235,9 @@ impl Transaction {
             self.visit((&route, route.info.id), ids, &mut keep).await?;
         }
 
+        let skips_errors = database.skips_errors();
         let select = move |meter: Meter| {
+            let meter = meter.skipping_errors(skips_errors);
             let (mut found, mut skipped) = (Found::new(), Skipped::default());
             for document in &documents {
                 if skipped.matches(Some(&filter), document, &meter)? {
@@ -262,7 +264,7 @@ impl Transaction {
         for planned in self.plan(editing, found).await? {
             match planned {
                 Ok(planned) => changes.push(planned),
-                Err(Error::LambdaRaised { id, raised }) => {
+                Err(Error::LambdaRaised { id, raised }) if database.skips_errors() => {
                     progress.skipped.add(SkippedDocuments { count: 1, first: Some((id, raised)) });
                 }
                 Err(error) => return Err(error),

@@ -46,7 +46,7 @@ pub struct UpdatedMany {
     pub matched: u64,
     /// How many documents were updated.
     pub modified: u64,
-    /// Documents on which the lambda raised; they do not match.
+    /// The documents that [`Database::skip_errors`] has left out.
     pub skipped: SkippedDocuments,
 }
 
@@ -57,7 +57,7 @@ pub struct DeletedMany {
     pub matched: u64,
     /// How many documents were deleted.
     pub deleted: u64,
-    /// Documents on which the lambda raised; they do not match.
+    /// The documents that [`Database::skip_errors`] has left out.
     pub skipped: SkippedDocuments,
 }
 
@@ -74,8 +74,7 @@ pub enum ManyFields<'a> {
 impl<T: FromDocument> Database<T> {
     /// Sets top-level fields in every document that a lambda matches; the other fields stay. The
     /// patch is a value with the fields, or a lambda that returns them for each document, as for
-    /// [`Database::update_one`]. A document on which that lambda raises stays as it is, and is
-    /// counted as skipped.
+    /// [`Database::update_one`].
     ///
     /// Each document is updated once, in a version in which it matched. A document that another
     /// client changes at the same time is checked again. Not all or nothing: readers see some
@@ -85,8 +84,8 @@ impl<T: FromDocument> Database<T> {
     /// # Errors
     ///
     /// [`Error::InvalidQuery`], [`Error::InvalidDocument`], [`Error::ReservedField`] and
-    /// [`Error::DatabaseNotFound`] before anything is changed; [`Error::PartlyDone`] when something
-    /// fails after some documents were updated.
+    /// [`Error::DatabaseNotFound`] before anything is changed; [`Error::LambdaRaised`];
+    /// [`Error::PartlyDone`] when something fails after some documents were updated.
     ///
     /// # Examples
     ///
@@ -99,9 +98,9 @@ impl<T: FromDocument> Database<T> {
     /// let users = cluster.client().create_database("users").await?;
     /// users.insert_many([json!({"age": 36}), json!({"age": 17}), json!({})]).await?;
     /// let done = users.update_many("lambda d: d['age'] >= 18", &json!({"adult": true})).await?;
-    /// assert_eq!((done.matched, done.modified, done.skipped.count), (1, 1, 1));
+    /// assert_eq!((done.matched, done.modified), (1, 1));
     /// let older = lambda("lambda d: {'age': d['age'] + 1}");
-    /// assert_eq!(users.update_many("lambda d: True", &older).await?.modified, 2);
+    /// assert_eq!(users.update_many("lambda d: 'age' in d", &older).await?.modified, 2);
     /// # Ok::<(), psdb_core::Error>(())
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -230,6 +229,7 @@ fn change_many(
                 edit: edit.clone(),
                 bindings: bindings.clone(),
                 deny_full_scan: route.info.deny_full_scan,
+                skips_errors: database.skips_errors(),
                 max_documents: u32::try_from(router.options.batch_operations).unwrap_or(u32::MAX),
                 progress: Progress::default(),
             };

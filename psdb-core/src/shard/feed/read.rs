@@ -58,12 +58,17 @@ impl Feed {
                     _ if needs_all => select(&record, wanted, (filter, meter), &mut page.skipped),
                     _ => Ok(Some(record)),
                 };
+                // A record on which the filter raises has a page of its own.
+                let has_raised = page.skipped.count > 0 && !request.skips_errors;
+                if has_raised && page.end > *after {
+                    return Ok(FeedPage {
+                        is_full: true,
+                        skipped: SkippedDocuments::default(),
+                        ..page
+                    });
+                }
                 match selected {
                     Ok(selected) => page.records.extend(selected.map(|record| (stamp, record))),
-                    // The reader gets the earlier records first, and the error with the next page.
-                    Err(Error::LambdaRaised { .. }) if page.end > *after => {
-                        return Ok(FeedPage { is_full: true, ..page });
-                    }
                     // A brief meter ends much earlier, and then the caller tries a full one.
                     Err(Error::QueryLimit { .. } | Error::Cancelled)
                         if page.end > *after && meter.may_scan() =>
@@ -77,7 +82,7 @@ impl Feed {
                 if matches!(wanted, Wanted::MatchingUntil(_, last) if stamp >= *last) {
                     return Ok(page);
                 }
-                if seen_bytes >= PAGE_BYTES || meter.spent() >= last_step {
+                if has_raised || seen_bytes >= PAGE_BYTES || meter.spent() >= last_step {
                     return Ok(FeedPage { is_full: true, ..page });
                 }
             }
@@ -145,11 +150,6 @@ fn select(
             (_, None) => true,
         };
         kept.extend(is_wanted.then_some(delta));
-    }
-    if let Some(filter) = wanted.filter()
-        && let Some((id, raised)) = skipped.first.take_if(|_| filter.strict)
-    {
-        return Err(Error::LambdaRaised { id, raised });
     }
     all_skipped.add(SkippedDocuments::of(skipped));
 

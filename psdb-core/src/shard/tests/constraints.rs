@@ -85,11 +85,7 @@ fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
     let all = || expire(Expiring::Among(["a", "a", "b", "c", "d"].map(Into::into).to_vec()));
     assert_eq!(apply(&mut shard, 4, expire(Expiring::First(9))), Response::Changed { removed: 1 });
     assert_eq!(apply(&mut shard, 5, all()), Response::Changed { removed: 0 });
-    apply(
-        &mut shard,
-        6,
-        step(TransactionStep::Finish { id: TransactionId::default(), commits: true }),
-    );
+    apply(&mut shard, 6, step(TransactionStep::finish(TransactionId::default(), true)));
     assert_eq!(apply(&mut shard, 7, all()), Response::Changed { removed: 1 });
     assert!(shard.database(DATABASE).unwrap().get(&"c".into()).unwrap().is_some());
     shard.check_invariants().unwrap();

@@ -44,7 +44,7 @@ fn prepare(other: ShardId) -> Command {
 
 fn commit() -> Command {
     let id = TransactionId::default();
-    Command::Transaction(Box::new(TransactionStep::Finish { id, commits: true }))
+    Command::Transaction(Box::new(TransactionStep::finish(id, true)))
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Proves that an index whose results change with level 4 has those of the earlier releases below
+//! Proves that an index whose results change with a level has those of the earlier releases below
 //! it, serves no query meanwhile, and is built again at the level. Other indexes stay as they are.
 
 use crate::codec::document::EncodedDocument;
@@ -45,6 +45,22 @@ fn state(shard: &TestShard) -> (Vec<(Vec<u8>, String)>, bool) {
 }
 
 #[test]
+fn an_index_hides_no_document_from_level_6_on() {
+    let level = Feature::Unknown.level();
+    let entries_of = |result| state(&shard_with(&format!("d and {result}"), level)).0;
+    let missing = state(&shard_with(RAISES, level - 1)).0;
+    for (body, later) in [(RAISES, "None"), ("d.at + 1", UNKNOWN), ("d.missing or 'b'", "'b'")] {
+        let mut shard = shard_with(body, level - 1).reopen().at_level(level);
+        assert_eq!(state(&shard), (missing.clone(), false), "{body}");
+        while let Some(command) = shard.next_build(10) {
+            apply(&mut shard, command);
+            shard = shard.reopen();
+        }
+        assert_eq!(state(&shard), (entries_of(later), true), "{body}");
+    }
+}
+
+#[test]
 fn an_index_keeps_its_earlier_results_until_the_level_builds_it_again() {
     let level = Feature::Functions.level();
     let entries_of = |result| state(&shard_with(&format!("d and {result}"), level)).0;
@@ -70,7 +86,7 @@ fn an_index_keeps_its_earlier_results_until_the_level_builds_it_again() {
             apply(&mut shard, command);
             shard = shard.reopen();
         }
-        assert_eq!(state(&shard), (entries_of(later), true), "{body}");
+        assert_eq!(state(&shard), (entries_of(later), false), "{body}");
         assert_eq!(state(&shard_with(body, level)), state(&shard), "{body}");
     }
 }
@@ -85,7 +101,8 @@ fn only_lambdas_with_new_functions_wait_for_the_level() {
         "d.a - d.b",
     ] {
         let shard = shard_with(body, Feature::Functions.level() - 1);
-        assert!(state(&shard).1 && !definition(body).needs_functions(), "{body}");
+        let is_due = shard.at_level(Feature::Functions.level()).next_build(10).is_some();
+        assert!(!is_due && !definition(body).needs_functions(), "{body}");
     }
     for body in ["math.floor(d.x)", "timedelta(d.x)", "date.fromisoformat(d.at)", "d.x.weekday()"] {
         assert!(definition(body).needs_functions(), "{body}");

@@ -24,16 +24,16 @@ fn id(n: u64) -> DocumentId {
     format!("{n:05}").into()
 }
 
-/// Some documents have no field `n`, and a few are too long for a leaf.
-fn lacks_field(n: u64) -> bool {
+/// Some documents have a list in `n`, and a few are too long for a leaf.
+fn raises(n: u64) -> bool {
     n % 6_000 == 5_999
 }
 
 fn shard() -> TestShard {
     let insert = |n| {
-        let name = if lacks_field(n) { "other" } else { "n" };
+        let value = if raises(n) { format!("[{n}]") } else { n.to_string() };
         let text = "x".repeat(if n % 4_999 == 0 { 9_000 } else { 100 });
-        let json = format!(r#"{{"{name}": {n}, "text": "{text}"}}"#);
+        let json = format!(r#"{{"n": {value}, "text": "{text}"}}"#);
         let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT).unwrap();
         WriteOp::Insert { id: id(n), body: body.bytes().clone() }
     };
@@ -131,9 +131,9 @@ fn parts_have_each_document_once_and_similar_sizes() {
 #[test]
 fn scans_on_several_cores_have_the_results_of_one() {
     let view = shard().database(DATABASE).unwrap();
-    let numbers = || (0..DOCUMENTS).filter(|n| !lacks_field(*n));
+    let numbers = || (0..DOCUMENTS).filter(|n| !raises(*n));
     for cores in [1, 2, 4] {
-        let meter = || Meter::default().with_cores(Cores::exactly(cores));
+        let meter = || Meter::default().with_cores(Cores::exactly(cores)).skipping_errors(true);
         let find = |filter: &str, order, limit| {
             Execution::new(view.clone(), Some(compile(filter)), order, limit).metered(meter())
         };
@@ -153,9 +153,10 @@ fn scans_on_several_cores_have_the_results_of_one() {
         );
 
         // An error counts only if a scan in one piece would reach it.
-        let strict = |limit| read(find("d['n'] % 700 == 0", None, limit).strict(true), 100);
-        assert_eq!(strict(Some(9)), Ok((rare[..9].to_vec(), 0)));
-        assert!(matches!(strict(None), Err(Error::LambdaRaised { id: at, .. }) if at == id(5_999)));
+        let failing = || meter().skipping_errors(false);
+        let plain = |limit| read(find("d['n'] % 700 == 0", None, limit).metered(failing()), 100);
+        assert_eq!(plain(Some(9)), Ok((rare[..9].to_vec(), 0)));
+        assert!(matches!(plain(None), Err(Error::LambdaRaised { id: at, .. }) if at == id(5_999)));
         let endless = "d['n'] == 700 or d['n'] == 15_000 and sum(range(10**9))";
         assert_eq!(read(find(endless, None, Some(1)), 100), Ok((vec![700], 0)));
         assert!(matches!(read(find(endless, None, None), 100), Err(Error::QueryLimit { .. })));

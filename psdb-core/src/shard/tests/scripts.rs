@@ -126,8 +126,9 @@ impl Script {
             }
             ("building", "") => {
                 for index in self.shard.indexes(id(database)).unwrap() {
-                    let IndexStatus { definition, state, entries, documents_done, documents } =
-                        index;
+                    let IndexStatus {
+                        definition, state, entries, documents_done, documents, ..
+                    } = index;
                     let name = definition.name();
                     let shown = format!(
                         "{state:?}, {documents_done} of {documents} documents, {entries} entries"

@@ -144,7 +144,9 @@ impl ReadSet {
             let Some(documents) = &change.documents else { return true };
             let filters = compiled.get_or_init(|| {
                 let filters = reads.filters.iter();
-                filters.map(|it| Predicate::of_filter(&it.text, &it.bindings)).collect()
+                filters
+                    .map(|it| Predicate::of_filter(&it.text, &it.bindings, !it.has_unknown))
+                    .collect()
             });
             let skipped = usize::from(is_planted(PlantedBug::OnlyAfterTested));
             let mut documents = documents.iter().skip(skipped).flatten();
@@ -152,7 +154,7 @@ impl ReadSet {
                 reads.filters.iter().zip(filters).any(|(read, filter)| {
                     match filter.judge(document) {
                         Verdict::False => false,
-                        Verdict::Raised(_) => read.strict,
+                        Verdict::Raised(_) => read.strict || read.has_unknown,
                         Verdict::True | Verdict::Undecided(_) => true,
                     }
                 })

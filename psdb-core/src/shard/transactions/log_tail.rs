@@ -113,7 +113,7 @@ impl LogTail {
             {
                 self.votes.entry(part.id).or_insert(Vote::of(part, index));
             }
-            TransactionStep::Finish { id, commits: false } => drop(self.decided.insert(id)),
+            TransactionStep::Finish { id, commits: false, .. } => drop(self.decided.insert(id)),
             step @ (TransactionStep::Finish { id, .. } | TransactionStep::FinishAt { id, .. }) => {
                 if !self.votes.contains_key(&id) {
                     self.purged_until = self.purged_until.map(|until| until.max(time));
@@ -122,7 +122,7 @@ impl LogTail {
             }
             TransactionStep::Forget(ids) => {
                 for id in ids {
-                    self.note_commit(id, time, TransactionStep::Finish { id, commits: true });
+                    self.note_commit(id, time, TransactionStep::finish(id, true));
                 }
             }
             _ => {}
@@ -150,7 +150,7 @@ impl LogTail {
 
             for (shard, ..) in voted().filter(|(_, tail, _)| !tail.decided.contains(id)) {
                 let settle = |step, depends_on| Settlement { shard, step, depends_on };
-                let abort = TransactionStep::Finish { id: *id, commits: false };
+                let abort = TransactionStep::finish(*id, false);
                 match commit {
                     Some((_, step)) => found.settlements.push(settle(step.clone(), None)),
                     None => found

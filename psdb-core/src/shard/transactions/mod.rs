@@ -33,7 +33,7 @@ use super::{Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::protocol::{
     Cause, Commit, DatabaseNote, FeedOrder, Reads, Receipt, Seen, TransactionId, TransactionLock,
-    TransactionPart, Writes,
+    TransactionPart, Votes, Writes,
 };
 use crate::raft::{Position, StateError};
 use crate::storage::Store;
@@ -73,6 +73,9 @@ pub enum TransactionStep {
         id: TransactionId,
         /// Whether to apply it.
         commits: bool,
+        /// See [`crate::protocol::TransactionRequest::Finish`].
+        #[serde(default)]
+        votes: Votes,
     },
     /// Returns the vote on an attempt. If the shard has not voted yet, it votes no.
     Inquire {
@@ -91,7 +94,17 @@ pub enum TransactionStep {
         id: TransactionId,
         /// The orders of all votes, joined.
         order: FeedOrder,
+        /// See [`crate::protocol::TransactionRequest::Finish`].
+        #[serde(default)]
+        votes: Votes,
     },
+}
+
+impl TransactionStep {
+    /// Applies or drops an intent while no query runs, so without the votes.
+    pub(crate) fn finish(id: TransactionId, commits: bool) -> TransactionStep {
+        TransactionStep::Finish { id, commits, votes: Votes::default() }
+    }
 }
 
 /// The transactions of a shard.
@@ -102,6 +115,8 @@ pub(super) struct Transactions {
     committed: BTreeMap<TransactionId, Vec<ShardId>>,
     /// The places in feeds that intents have proposed, and those that committed attempts have.
     orders: BTreeMap<TransactionId, FeedOrder>,
+    /// The votes on all transactions that are applied here.
+    pub(super) needs: Arc<Votes>,
     /// A part that has checked this shard only up to an earlier entry gets a no.
     floor: LogIndex,
     /// Whether the tree is outdated.
@@ -166,10 +181,12 @@ impl Shard {
         match step {
             TransactionStep::Prepare { part, tested } => self.prepare(trees, at, part, tested),
             TransactionStep::Refuse(error) => Ok(Response::Refused(error)),
-            TransactionStep::Finish { id, commits } => {
-                self.finish(trees, at, id, commits.then(FeedOrder::default))
+            TransactionStep::Finish { id, commits, votes } => {
+                self.finish(trees, at, (id, &votes), commits.then(FeedOrder::default))
             }
-            TransactionStep::FinishAt { id, order } => self.finish(trees, at, id, Some(order)),
+            TransactionStep::FinishAt { id, order, votes } => {
+                self.finish(trees, at, (id, &votes), Some(order))
+            }
             TransactionStep::Inquire { id, since } => {
                 let is_prepared = all.intents.iter().any(|intent| intent.stored.id == id);
                 if is_prepared || all.committed.contains_key(&id) {
@@ -339,7 +356,7 @@ impl Shard {
         &mut self,
         trees: &mut Store,
         at: Position,
-        id: TransactionId,
+        (id, votes): (TransactionId, &Votes),
         order: Option<FeedOrder>,
     ) -> Result<Response, StateError> {
         let all = &mut self.transactions;
@@ -350,6 +367,9 @@ impl Shard {
         all.is_changed = true;
         let Some(order) = self.settle_order(at, id, order)? else { return Ok(DONE) };
 
+        if !votes.is_empty() {
+            Arc::make_mut(&mut self.transactions.needs).join(votes);
+        }
         let StoredIntent { others, writes, receipt, .. } = &intent.stored;
         if !is_planted(PlantedBug::CommitForgotten) {
             self.transactions

@@ -4,6 +4,7 @@
 //! tree transactions   "c", id ─▶ frame: the other shards     committed here, maybe not there
 //!                     "f"     ─▶ frame: the floor
 //!                     "o", id ─▶ frame: its place in feeds   only if one is on
+//!                     "v"     ─▶ frame: the votes on what is applied   from level 6 on
 //!                     "p", n  ─▶ frame: the n-th intent      n: 4 bytes, id: 16, big-endian
 //! ```
 //! A shard that has never had a transaction over several shards has no such tree.
@@ -75,6 +76,7 @@ impl Transactions {
                     all.orders.insert(TransactionId::from_be_bytes(id), order);
                 }
                 Some((b'f', [])) => all.floor = decode(&value)?,
+                Some((b'v', [])) => all.needs = Arc::new(decode(&value)?),
                 Some((b'p', _)) => {
                     let intent = with_documents(trees, decoded(format::INTENT.decode(&value))?)?;
                     Arc::make_mut(&mut all.intents).push(Arc::new(intent));
@@ -106,6 +108,9 @@ impl Transactions {
         }
         if self.floor > LogIndex(0) {
             trees.insert(TREE, b"f", &frame::encode(&self.floor))?;
+        }
+        if !self.needs.is_empty() {
+            trees.insert(TREE, b"v", &frame::encode(&*self.needs))?;
         }
         let intents = self.intents.iter().filter(|_| !is_planted(PlantedBug::RecordsNotStored));
         for (n, intent) in (0_u32..).zip(intents) {

@@ -5,7 +5,7 @@
 //! Until then few pages are read from disk twice, and a read waits for its pages.
 
 use super::queries::row;
-use crate::protocol::{Page, ShardRequest, ShardResponse, SkippedDocuments};
+use crate::protocol::{Horizon, Page, ShardRequest, ShardResponse, SkippedDocuments};
 use crate::query::{BoundPrograms, Brief, BriefAnswer};
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard};
@@ -52,7 +52,7 @@ pub(in crate::worker) fn run_fast<T>(
 /// The answer to a request, if it is a small query and `run` answers it.
 pub(in crate::worker) fn answer_fast(
     request: &ShardRequest,
-    programs: &BoundPrograms,
+    (programs, skips_errors): (&BoundPrograms, bool),
     run: &dyn Fn(&Brief<'_>) -> Option<Result<BriefAnswer>>,
 ) -> Option<Result<ShardResponse>> {
     let texts = match request {
@@ -75,15 +75,15 @@ pub(in crate::worker) fn answer_fast(
         }
         _ => return None,
     };
-    Some(run(&query)?.map(|BriefAnswer { found, count, skipped }| {
+    Some(run(&Brief { skips_errors, ..query })?.map(|BriefAnswer { found, count, skipped }| {
         let skipped = SkippedDocuments::of(skipped);
         if query.is_count {
-            return ShardResponse::Count { count, skipped };
+            return ShardResponse::Count { count, skipped, horizon: Horizon::default() };
         }
         ShardResponse::Page(Page {
             rows: found.into_iter().map(row).collect(),
-            cursor: None,
             skipped,
+            ..Page::default()
         })
     }))
 }
@@ -131,13 +131,13 @@ mod tests {
             let order = order.map(|key| Order { key: key.into(), descending: false });
             let query = Query { filter: Some(filter.into()), order, limit, ..Query::default() };
             let request = ShardRequest::Query { database: DATABASE, handle: 1, query };
-            answer_fast(&request, &programs, &|query| query.run(view.clone())).map(|answer| {
-                match answer {
+            answer_fast(&request, (&programs, false), &|query| query.run(view.clone())).map(
+                |answer| match answer {
                     Ok(ShardResponse::Page(page)) => Ok((page.rows.len(), page.cursor)),
                     Ok(other) => panic!("{other:?}"),
                     Err(error) => Err(error),
-                }
-            })
+                },
+            )
         };
         assert_eq!(found("lambda d: d['n'] == 7", None, None), Some(Ok((1, None))));
         let by_n = Some("lambda d: d['n']");

@@ -133,7 +133,8 @@ impl Feeds {
             }
             let is_over =
                 if page.is_full { passed >= longest } else { wait.is_zero() || is_at_end };
-            if is_over || !page.records.is_empty() {
+            let has_raised = skipped.count > 0 && !request.skips_errors;
+            if is_over || has_raised || !page.records.is_empty() {
                 return Ok(FeedPage { skipped, is_idle: page.is_idle && is_confirmed, ..page });
             }
 
@@ -163,10 +164,10 @@ impl Feeds {
     ) -> Result<FeedPage> {
         state.check_accepts_reads(request.database)?;
         let (request, filter) = (request.clone(), filter.cloned());
-        let skips = request.wanted.filter().is_some_and(|filter| !filter.strict);
+        let strict = request.wanted.filter().is_some_and(|filter| filter.strict);
         let read = move |meter: Meter| match state.feed(request.database)? {
             Some(feed) => {
-                feed.page(state.trees(), &request, filter.as_ref(), &meter.skipping_costly(skips))
+                feed.page(state.trees(), &request, filter.as_ref(), &meter.of_feed(strict))
             }
             // The client knows the name.
             None => Err(Error::FeedOff { database: String::new() }),

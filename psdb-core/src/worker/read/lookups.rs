@@ -28,14 +28,14 @@ use crate::protocol::{
 };
 use crate::query::{BoundPrograms, value_size};
 use crate::raft::Group;
-use crate::shard::{ReadSet, Shard, ShardView};
+use crate::shard::{ReadSet, Shard};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::without_waiting;
 use crate::types::{DatabaseId, PlantedBug, ShardId, Timestamp, Value, is_planted};
 use crate::worker::Core;
 use crate::worker::service::Answer;
 use crate::worker::upkeep::expiry::get_unless_due;
-use crate::worker::write::intent_wait::{reads_of, writer_of};
+use crate::worker::write::intent_wait::{IndexedView, reads_of, writer_of};
 
 /// After how many bytes the answer ends.
 const MAX_BYTES: usize = 1 << 20;
@@ -47,7 +47,7 @@ const MAX_INLINE_PARTS: usize = 256;
 /// The state of one database on the shards that answer here.
 struct Snapshots {
     database: DatabaseId,
-    views: SortedMap<ShardId, ShardView>,
+    views: SortedMap<ShardId, IndexedView>,
     /// Whether a read may have to wait for the disk.
     may_wait: bool,
     /// The time, if any of these shards has expiry.
@@ -79,7 +79,7 @@ impl Core {
             let left = deadline.elapsed_since(self.env.instant());
             let voters = replica.voters_to_confirm(term, left).await;
             if voters.is_some()
-                && let Ok(view) = replica.whole_state()
+                && let Ok(view) = replica.whole_state_at()
             {
                 self.add_snapshot(&mut snapshots, (shard, &replica), view);
             }
@@ -109,7 +109,7 @@ impl Core {
                 && applied == end
             {
                 voters = replica.voters_after(applied);
-                self.add_snapshot(&mut snapshots, (shard, &replica), view);
+                self.add_snapshot(&mut snapshots, (shard, &replica), (applied, view));
             }
             logs.push(LogReport { shard, replica: replica.node(), end, voters });
         }
@@ -127,7 +127,7 @@ impl Core {
         &self,
         snapshots: &mut Snapshots,
         (shard, replica): (ShardId, &Group<Shard>),
-        view: ShardView,
+        view: IndexedView,
     ) {
         snapshots.views.insert(shard, view);
         snapshots.may_wait |= replica.reads_may_wait();
@@ -168,7 +168,7 @@ impl Core {
             }
         };
 
-        let has_intents = snapshots.views.values().any(|state| !state.intents().is_empty())
+        let has_intents = snapshots.views.values().any(|(_, state)| !state.intents().is_empty())
             && !is_planted(PlantedBug::LookupsDoNotWait);
 
         let mut answers = Vec::new();
@@ -196,7 +196,7 @@ impl Core {
 }
 
 fn answer_part(
-    state: &ShardView,
+    (applied, state): &IndexedView,
     &Snapshots { database, now, .. }: &Snapshots,
     (request, programs, reads): &(ShardRequest, BoundPrograms, Option<ReadSet>),
 ) -> Option<ShardResponse> {
@@ -208,7 +208,9 @@ fn answer_part(
         if now.is_some_and(|now| view.has_due(now) != Ok(false)) {
             return None;
         }
-        return answer_fast(request, programs, &|query| query.run(view.clone()))?.ok();
+        // A query that skips errors gets no answer here if it has any.
+        let answer = answer_fast(request, (programs, false), &|query| query.run(view.clone()))?;
+        return Some(answer.ok()?.within(state.horizon(*applied)));
     };
     let [id] = &ids[..] else { return None };
     Some(ShardResponse::Documents(vec![get_unless_due(&view, id, now)?]))

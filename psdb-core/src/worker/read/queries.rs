@@ -16,24 +16,25 @@ use super::cursors::{Place, Resumed, Running, Work};
 use super::fast_path::{answer_fast, run_fast};
 use super::long_poll::PendingAnswer;
 use super::slow_queries::Described;
+use crate::env::Cores;
 use crate::protocol::{
-    Envelope, Page, Query, RecordPage, Row, SNAPSHOT_PAGE_BYTES, ShardEnvelope, ShardRequest,
-    ShardResponse, SkippedDocuments,
+    Envelope, Horizon, Page, Query, RecordPage, RequestOptions, Row, SNAPSHOT_PAGE_BYTES,
+    ShardEnvelope, ShardRequest, ShardResponse, SkippedDocuments,
 };
 use crate::query::pipeline::PartRun;
 use crate::query::search::ScoredWords;
 use crate::query::{
-    self, Asked, BoundPrograms, Brief, Counted, Execution, Found, Meter, PlanTree, Programs,
-    Results,
+    self, Asked, BoundPrograms, Brief, BriefAnswer, Counted, Execution, Found, Meter, PlanTree,
+    Programs, Results,
 };
 use crate::raft::Group;
-use crate::shard::{DatabaseView, Shard, ShardView};
+use crate::shard::{DatabaseView, Shard};
 use crate::storage::MAX_INLINE_BYTES;
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, Value};
 use crate::worker::Core;
 use crate::worker::service::Answer;
 use crate::worker::upkeep::expiry::Caller;
-use crate::worker::write::intent_wait::reads_of;
+use crate::worker::write::intent_wait::{IndexedView, reads_of};
 
 /// The most results on one page.
 const PAGE_RESULTS: usize = 1_000;
@@ -53,7 +54,7 @@ impl Core {
         // Before the wait, so that the client can close the query meanwhile.
         let running = self.running(shard, &envelope.request)?;
         let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-        let (_, state) = self
+        let state = self
             .intents
             .state_without_intents(shard, replica, &|| reads_of(&envelope), timeout)
             .await?;
@@ -70,7 +71,7 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let running = self.running(shard, &envelope.request)?;
         replica.read_barrier(timeout).await?;
-        let (_, state) =
+        let state =
             self.expiry.state_to_read((shard, replica), &envelope, Caller::Plain, timeout).await?;
         self.begin(running, replica, state, envelope, timeout).await
     }
@@ -124,19 +125,24 @@ impl Core {
         self: &Arc<Self>,
         running: Running,
         replica: &Group<Shard>,
-        state: ShardView,
-        Envelope { request, options }: ShardEnvelope,
+        (applied, state): IndexedView,
+        Envelope { request, mut options }: ShardEnvelope,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
         let view = state.readable(database)?;
+        let horizon = state.horizon(applied);
         drop(state);
 
-        let programs = BoundPrograms::new(&self.programs, options.bindings);
+        let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut options.bindings));
 
-        let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query);
-        if let Some(answer) = answer_fast(&request, &programs, &run) {
-            return Ok(answer?);
+        // Only the slower way knows which exceptions count.
+        let is_clean = |answer: &Result<BriefAnswer>| {
+            options.replaced.is_empty() || answer.as_ref().is_ok_and(|it| it.skipped.count == 0)
+        };
+        let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query).filter(is_clean);
+        if let Some(answer) = answer_fast(&request, (&programs, options.skips_errors), &run) {
+            return Ok(answer?.within(horizon));
         }
         if let ShardRequest::CountWords { scored, deny_full_scan, .. } = &request
             && let Some(Ok(counts)) = run_fast(replica, || {
@@ -149,7 +155,8 @@ impl Core {
         let core = self.clone();
         let place = running.place();
         self.answer_or_put_off(place, timeout, async move {
-            core.compute_and_log(running, view, (request, options.is_feed_snapshot), programs).await
+            let envelope = Envelope { request, options };
+            Ok(core.compute_and_log(running, view, envelope, programs).await?.within(horizon))
         })
         .await
     }
@@ -174,14 +181,14 @@ impl Core {
         &self,
         running: Running,
         view: DatabaseView,
-        (request, is_feed_snapshot): (ShardRequest, bool),
+        envelope: ShardEnvelope,
         programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
         let described =
-            Described::of(&request, &programs).map(|described| (described, view.clone()));
+            Described::of(&envelope.request, &programs).map(|described| (described, view.clone()));
         let shard = running.shard();
         let begun = self.env.instant();
-        let answer = self.compute(running, view, (request, is_feed_snapshot), programs).await;
+        let answer = self.compute(running, view, envelope, programs).await;
 
         let took = self.env.instant().elapsed_since(begun);
         if let Some((described, view)) = described
@@ -196,10 +203,13 @@ impl Core {
         &self,
         running: Running,
         view: DatabaseView,
-        (request, is_feed_snapshot): (ShardRequest, bool),
+        Envelope { request, options }: ShardEnvelope,
         programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
-        let (meter, env) = (self.meter(&running), self.env.clone());
+        let RequestOptions { is_feed_snapshot, skips_errors, replaced, .. } = options;
+        let replaced: Option<Arc<[_]>> = (!replaced.is_empty()).then(|| replaced.into());
+        let (usual, env) = (self.meter(&running), self.env.clone());
+        let meter = move || usual().skipping_errors(skips_errors).excusing(replaced.clone());
         match request {
             ShardRequest::Query { query, .. } => {
                 let begin = move || {
@@ -210,7 +220,7 @@ impl Core {
                     }
                     let after = query.after.map(|after| (after.key, after.id));
                     let execution = Execution::of(view, &asked).after(after).spilling(&env);
-                    let meter = meter().skipping_costly(is_feed_snapshot && !query.strict);
+                    let meter = meter().skipping_costly(is_feed_snapshot && skips_errors);
                     Ok((Box::new(execution.metered(meter)), None))
                 };
                 let page_bytes = if is_feed_snapshot { SNAPSHOT_PAGE_BYTES } else { PAGE_BYTES };
@@ -229,7 +239,8 @@ impl Core {
                 self.records(running, begin).await
             }
             ShardRequest::Explain { query, analyze, .. } => {
-                let tree = self.explain(&running, view, (query, programs), analyze).await?;
+                let tree =
+                    self.explain(&running, view, (query, programs), analyze.then(meter)).await?;
                 Ok(ShardResponse::Explained(tree))
             }
             ShardRequest::Count { filter, deny_full_scan, .. } => {
@@ -241,7 +252,8 @@ impl Core {
                     query::count_within(&view, filter.as_ref(), &meter())
                 };
                 let Counted { count, skipped } = self.cursors.in_turn(&running, work).await?;
-                Ok(ShardResponse::Count { count, skipped: SkippedDocuments::of(skipped) })
+                let (skipped, horizon) = (SkippedDocuments::of(skipped), Horizon::default());
+                Ok(ShardResponse::Count { count, skipped, horizon })
             }
             ShardRequest::CountWords { scored, deny_full_scan, .. } => {
                 let programs = self.programs.clone();
@@ -301,7 +313,12 @@ impl Core {
         let report = run.report();
         let rest = Some(run).filter(|run| !run.is_finished());
         let cursor = rest.map(|run| self.cursors.keep(running, Work::Pipeline(run))).transpose()?;
-        Ok(ShardResponse::Records(Box::new(RecordPage { records, cursor, report })))
+        Ok(ShardResponse::Records(Box::new(RecordPage {
+            records,
+            cursor,
+            report,
+            ..RecordPage::default()
+        })))
     }
 
     async fn explain(
@@ -309,20 +326,18 @@ impl Core {
         running: &Running,
         view: DatabaseView,
         (asked, programs): (Query, BoundPrograms),
-        analyze: bool,
+        analyzed_with: Option<Meter>,
     ) -> Result<PlanTree> {
-        let (stop, env) = (running.stop(), self.env.clone());
+        let (analyze, env) = (analyzed_with.is_some(), self.env.clone());
         let begun = self.env.instant();
         let work = move || {
             let lambdas = programs.compile_all(asked.lambdas())?;
             let query = asked.asked(&lambdas);
-            if !analyze {
-                return query::explain(&view, &query);
-            }
+            let Some(meter) = analyzed_with else { return query::explain(&view, &query) };
             if asked.deny_full_scan {
                 query.allowed(&view)?;
             }
-            query::analyze_spilling(view, &query, Some(stop), Some(&env))
+            query::analyze_spilling(view, &query, meter.with_cores(Cores::ONE), Some(&env))
         };
 
         let tree = self.cursors.in_turn(running, work).await?;
@@ -366,7 +381,7 @@ pub(in crate::worker) fn row(found: Found) -> (Option<Value>, Row) {
 /// A page of results in the form of the protocol, with the number of the cursor for the next page.
 fn page(results: Results, cursor: Option<u64>) -> Page {
     let rows = results.found.into_iter().map(row).collect();
-    Page { rows, cursor, skipped: SkippedDocuments::of(results.skipped) }
+    Page { rows, cursor, skipped: SkippedDocuments::of(results.skipped), ..Page::default() }
 }
 
 #[cfg(test)]

@@ -90,7 +90,8 @@ impl Core {
         let plan = move || {
             let editor = Editor::new(&step.edit, &programs, level, now)?;
             let filter = programs.compile(Purpose::Filter, &step.filter)?;
-            StepPlan { filter, editor, meter: Meter::new(Some(stop)), pages }.make(&source, step)
+            let meter = Meter::new(Some(stop)).skipping_errors(step.skips_errors);
+            StepPlan { filter, editor, meter, pages }.make(&source, step)
         };
         let planned = self.cursors.in_turn(&running, plan).await;
 
@@ -169,7 +170,10 @@ impl StepPlan {
 
         let found = match self.search(view, &among, max_documents as usize) {
             Ok(found) => found,
-            Err(error) if error.code() == Code::InvalidArgument => {
+            Err(error)
+                if error.code() == Code::InvalidArgument
+                    || matches!(error, Error::LambdaRaised { .. }) =>
+            {
                 return Ok((Vec::new(), Progress { failure: Some(error), ..progress }));
             }
             Err(error) => return Err(error),
@@ -226,7 +230,7 @@ impl StepPlan {
                 let conditions = vec![unchanged(planned.id, document)];
                 found.commits.push(Commit { conditions, mutations: vec![planned.operation] });
             }
-            Err(Error::LambdaRaised { id, raised }) => {
+            Err(Error::LambdaRaised { id, raised }) if self.meter.skips_errors() => {
                 found.unchanged.add(SkippedDocuments { count: 1, first: Some((id, raised)) });
             }
             Err(error) => return Err(error),

@@ -60,7 +60,7 @@ async fn check_definitions(client: &Client, expected: &Path) {
         let name = &found.info.name;
         assert_eq!(found.documents, known["documents"], "documents of {name}");
         assert_eq!(found.info.deny_full_scan, known["deny_full_scan"] == true, "{name}");
-        let indexes = client.database(name).list_indexes().await.expect("lists");
+        let indexes = built_indexes(&client.database(name)).await;
         let unique = client.database(name).constraints().await.expect("lists").unique;
         let is_unique = |index: &IndexInfo| unique.iter().any(|it| it.name == index.name);
         let indexes: Vec<Value> = indexes.iter().map(|it| described(it, is_unique(it))).collect();
@@ -84,6 +84,18 @@ async fn check_definitions(client: &Client, expected: &Path) {
     assert_eq!(odd.count(rows).await.expect("counts").count, with_scan);
     let plan = odd.explain(rows).await.expect("explains").to_string();
     assert!(plan.contains("group,n"), "{plan}");
+}
+
+/// The indexes, when those are built again whose entries have changed since the release.
+async fn built_indexes(database: &Database) -> Vec<IndexInfo> {
+    for _ in 0..3_000 {
+        let indexes = database.list_indexes().await.expect("lists");
+        if indexes.iter().all(|index| index.state == IndexState::Ready) {
+            return indexes;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    panic!("the indexes of {} are not built", database.name());
 }
 
 pub(crate) fn json_of(path: &Path) -> Value {

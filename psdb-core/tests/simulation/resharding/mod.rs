@@ -35,6 +35,17 @@ pub(crate) async fn resharding_workload(world: World) {
     stage.end().await;
 }
 
+/// One seed of the bank, with reshardings in every other one.
+pub(crate) async fn bank_workload(world: World) {
+    let work = Duration::from_secs(12);
+    let stage = match world.random_below(2) {
+        0 => Stage::start_for(world, work).await,
+        _ => Stage::start_resharding(world, work).await,
+    };
+    Box::pin(transactions::bank::run(&stage)).await;
+    stage.end().await;
+}
+
 /// Reshards these databases, until the clients have ended.
 pub(crate) async fn operate(stage: &Stage, names: &[String]) {
     let mut shards = SHARDS;

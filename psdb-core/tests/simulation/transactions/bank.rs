@@ -1,5 +1,5 @@
-//! Clients move money between a few accounts. Every reader that is promised one moment sees the
-//! same total, and so does each backup, also if a worker fails while it is written.
+//! Clients move money between a few accounts. Every reader sees the same total,
+//! and so does each backup, also if a worker fails while it is written.
 
 use std::future::poll_fn;
 use std::path::Path;
@@ -29,11 +29,7 @@ pub(crate) async fn run(stage: &Stage) {
     let bank = Bank::create(world, &database, 0, 4 + stage.below(5)).await.expect("inserts");
 
     let work = async |_, client: Client| {
-        let result = if stage.is_embedded && stage.one_in(3) {
-            bank.audit("a plain query of an embedded database", &database).await
-        } else {
-            bank.use_once(&client).await
-        };
+        let result = bank.use_once(&client).await;
         bank.violation().inspect(|violation| panic!("{violation}"));
         result
     };

@@ -4,7 +4,7 @@
 //! | workload | promise |
 //! |---|---|
 //! | `lists` | transactions, snapshots and plain reads and writes are strictly serializable together |
-//! | `bank` | every attempt, snapshot and backup has the total, and in an embedded database every query |
+//! | `bank` | every attempt, query, export, snapshot and backup has the total |
 //! | `duty` | no write skew, by ids, by a filter or by a count, nor across a `new_leader` |
 //! | `named` | a named transaction is applied at most once, and its outcome is true and final |
 //! | `unique` | a unique value has one owner, also while its index is created, and `get_by` finds it |

@@ -41,12 +41,13 @@ async fn a_failed_export_keeps_the_old_file() {
     let select = Some("lambda d: 2 // (2 - d['n'])".into());
     let query = QuerySpec { select, ..QuerySpec::default() };
 
-    let summary = Export::of(&numbers).query(query.clone()).to_path(&path).await.expect("written");
+    let skipping = Export::of(&numbers.clone().skip_errors(true)).query(query.clone());
+    let summary = skipping.to_path(&path).await.expect("written");
     assert_eq!((summary.written, summary.skipped.count), (2, 1));
     assert_eq!(fs::read_to_string(&path).expect("readable"), "1\n2\n");
 
-    let strict = Export::of(&numbers).query(QuerySpec { strict: true, ..query });
-    assert!(matches!(strict.to_path(&path).await, Err(FileError::Database(_))));
+    let failing = Export::of(&numbers).query(query);
+    assert!(matches!(failing.to_path(&path).await, Err(FileError::Database(_))));
     assert_eq!(fs::read_to_string(&path).expect("readable"), "1\n2\n");
     assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 1);
 

@@ -22,11 +22,13 @@ use super::wait_queues::{WaitQueues, drain};
 use crate::env::Env;
 use crate::protocol::{
     FeedOrder, Finding, Reads, RequestOwner, Seen, ShardEnvelope, Symptom, TransactionId,
-    TransactionResponse,
+    TransactionResponse, Votes,
 };
 use crate::raft::{Group, ScopedId};
 use crate::shard::{ReadSet, Shard, TransactionStep};
-use crate::types::{ClientId, DatabaseId, Error, Limits, LogIndex, RequestId, Result, ShardId};
+use crate::types::{
+    ClientId, DatabaseId, Error, Feature, Limits, LogIndex, RequestId, Result, ShardId,
+};
 use crate::worker::Worker;
 use crate::worker::service::Answer;
 use crate::worker::upkeep::expiry::{Caller, Expiry};
@@ -145,18 +147,19 @@ impl Transactions {
         &self,
         replica: &Group<Shard>,
         id: TransactionId,
-        (commits, order): (bool, FeedOrder),
+        (commits, order, votes): (bool, FeedOrder, Votes),
         timeout: Duration,
     ) -> Answer<()> {
-        if order.parts.len() > Limits::TRANSACTION_DOCUMENTS {
+        if order.parts.len().max(votes.len()) > Limits::TRANSACTION_DOCUMENTS {
             return Err(
                 Error::InvalidRequest { reason: "this is no valid transaction".into() }.into()
             );
         }
+        let votes = if replica.supports(Feature::Horizons) { votes } else { Votes::default() };
         let finish = if commits && !order.parts.is_empty() {
-            TransactionStep::FinishAt { id, order }
+            TransactionStep::FinishAt { id, order, votes }
         } else {
-            TransactionStep::Finish { id, commits }
+            TransactionStep::Finish { id, commits, votes }
         };
 
         self.finishes.fetch_add(u64::from(commits), Ordering::SeqCst);

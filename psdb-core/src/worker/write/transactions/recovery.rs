@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 
 use crate::env::{Instant, Task};
 use crate::protocol::shard_calls::{self, ShardCall};
-use crate::protocol::{FeedOrder, TransactionId};
+use crate::protocol::{FeedOrder, TransactionId, Votes};
 use crate::raft::Group;
 use crate::shard::{Shard, TransactionStep};
 use crate::sharding::Placement;
@@ -118,8 +118,10 @@ impl Recovery {
         let votes = join_all(others.iter().copied().map(inquire)).await.into_iter();
         let mut joined = FeedOrder::default();
         joined.join(shard, &replica.look(|state| state.order_of(id)).1);
+        let mut entries = Votes::default();
         let votes = votes.zip(others).map(|(vote, (voter, _))| {
-            let (is_yes, order) = vote?;
+            let (is_yes, order, index) = vote?;
+            entries.add(voter, index);
             joined.join(voter, &order);
             Some(is_yes)
         });
@@ -132,7 +134,7 @@ impl Recovery {
             .core
             .writes
             .transactions
-            .finish(&replica, id, (commits, joined), TIMEOUT)
+            .finish(&replica, id, (commits, joined, entries), TIMEOUT)
             .await
             .is_ok()
         {

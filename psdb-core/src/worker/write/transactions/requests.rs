@@ -52,8 +52,9 @@ impl Core {
                     Box::pin(self.writes.transactions.vote(place, &map, sender, part, timeout));
                 if may_lend { self.write_locally(replica, vote).await } else { vote.await }
             }
-            TransactionRequest::Finish { id, commits, order } => {
-                Box::pin(self.writes.transactions.finish(replica, id, (commits, order), timeout))
+            TransactionRequest::Finish { id, commits, order, votes } => {
+                let decision = (commits, order, votes);
+                Box::pin(self.writes.transactions.finish(replica, id, decision, timeout))
                     .await
                     .map(done)
             }
@@ -168,7 +169,7 @@ impl Core {
             }
             _ if read.request.query().is_some() => {
                 let running = self.running(shard, &read.request)?;
-                Box::pin(self.begin(running, replica, state, read, timeout)).await?
+                Box::pin(self.begin(running, replica, (since, state), read, timeout)).await?
             }
             request => self.read(replica, state, request).await?,
         };
