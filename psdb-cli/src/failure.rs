@@ -273,6 +273,11 @@ impl Failure {
                 lambda: Some(text),
                 ..
             } => Some(caret(text, *column)),
+            // An exception of a write may be that of its only document.
+            Failure::Database { error: Error::LambdaRaised { .. }, is_write: false, .. } => Some(
+                "to leave out such documents: --skip-errors, or in the shell 'set skip_errors on'"
+                    .into(),
+            ),
             Failure::Database { error, .. } => Some(printable(&advice(error)?).into_owned()),
             _ => None,
         }

@@ -119,9 +119,9 @@ macro_rules! with_lambda {
     ($examples:literal) => {
         concat!(
             "A LAMBDA is a Python lambda that gets one document. Without quotes it goes to the end \
-             of the line. Put it in single or double quotes when something follows it. If the \
-             lambda raises an exception on a document (KeyError, TypeError, ...), the document \
-             does not match and is counted as skipped.\n\n",
+             of the line. Put it in single or double quotes when something follows it. A missing \
+             field is unknown, as NULL in SQL. Any other exception is an error, unless you set \
+             skip_errors.\n\n",
             $examples
         )
     };
@@ -232,7 +232,7 @@ A FUNCTION is row_number, rank, dense_rank, ntile N, lag L [by N], lead L [by N]
 or an AGGREGATE. The last three are of the whole partition, unless a frame follows: running, \
 preceding N|all, following N|all, and after these with_ties.
 
-A result on which a lambda raises an exception is skipped; with 'strict' that is an error. \
+A missing field is null; with 'strict' it is an error, as in Python. \
 'to FILE' writes the results to a file. The end of its name decides the form, as for 'export'.
 
   from flights group origin count avg delay sort count desc limit 3
@@ -487,7 +487,7 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "distinct LAMBDA [where LAMBDA] [strict]",
         "show the different values that a lambda returns",
         "The values are sorted: null, numbers, strings, arrays, objects. With 'where' only documents \
-         that match the second lambda count. With 'strict' an exception in a lambda is an \
+         that match the second lambda count. With 'strict' a missing field is an \
          error.\n\n  distinct lambda d: d[\"Major Genre\"]\n  distinct 'lambda d: d[\"Director\"]' \
          where 'lambda d: d[\"IMDB Rating\"] > 8.5'",
     ),
@@ -496,8 +496,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "group LAMBDA [count | sum LAMBDA | avg LAMBDA | min LAMBDA | max LAMBDA | collect LAMBDA] [as NAME] ... [where LAMBDA] [sort NAME [desc]] [limit N] [strict]",
         "group documents by the value of a lambda, and count or compute something of each group",
         "Groups are sorted by their keys, or with 'sort' by what is computed: its NAME is that of \
-         the function, unless 'as' gives another. If a lambda raises an exception on a document, \
-         the document is in no group and is counted as skipped; with 'strict' it is an error.\n\n\
+         the function, unless 'as' gives another. A missing field is null, and the functions \
+         leave out nulls; with 'strict' it is an error.\n\n\
          Each of several functions is a query of its own, so changes in between can show, \
          unless 'snapshot' stands before the command. With 'sort', psdb holds the groups in \
          memory, at most 1,000,000.\n\n  \
@@ -620,8 +620,8 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
         "snapshot",
         "snapshot COMMAND",
         "run a query or an export that sees a consistent snapshot of all shards",
-        "Without it, a query on a cluster sees a separate snapshot of each shard, and so it can \
-         see a part of a transaction. COMMAND is count, describe, distinct, export, from, group, \
+        "Without it, a query on a cluster sees whole transactions, but may see a later write on one \
+         shard without an earlier one on another. COMMAND is count, describe, distinct, export, from, group, \
          query, readall or search.\n\n  \
          snapshot group 'lambda d: 0' sum 'lambda d: d[\"balance\"]'\n  snapshot export bank.ndjson",
     ),
@@ -791,11 +791,12 @@ pub(crate) const TOPICS: &[HelpTopic] = &[
     dev("drop", "drop PERCENT", "lose this share of all messages", ""),
     topic(
         "set",
-        "set [output FORMAT | pager on|off | rows N]",
-        "choose how answers are shown from now on, or show what is chosen",
+        "set [output FORMAT | pager on|off | rows N | skip_errors on|off]",
+        "choose how commands answer from now on, or show what is chosen",
         "FORMAT is simple, table, json, ndjson or csv. The pager shows answers that are longer than \
          the screen; PSDB_PAGER names another one than less. A table on a terminal has at most N \
-         rows.\n\n  set output table\n  set pager off",
+         rows. With skip_errors, commands leave out the documents on which a lambda raises, and \
+         count them.\n\n  set output table\n  set pager off",
     ),
     topic("help", "help [COMMAND]", "explain the commands, or one of them", ""),
     topic("version", "version", "show the version and the commit of this program", ""),

@@ -289,6 +289,7 @@ async fn with_database(settings: &Settings, mut output: Output, mut work: Work<'
     let stdin_taken = matches!(work, Work::Pipe | Work::Terminal);
     let mut runner = Runner::new(connection, output, settings.database.clone(), stdin_taken)
         .with_parameters(settings.parameters.clone())
+        .skipping_errors(settings.skip_errors)
         .with_consent(PlanConsent::of(settings))
         .with_backup_key(settings.keys.backup.clone())
         .with_location(&settings.location);

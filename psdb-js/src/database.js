@@ -85,7 +85,7 @@ export function database(connection, name) {
       const { query, document } = search;
       const fields = parts.map((part) => `, "${part}": ${search[part]}`).join("");
       const select = fields ? `lambda ${document}: {"document": ${document}${fields}}` : undefined;
-      return { ...query, select, skip, limit, strict, parameters };
+      return { ...query, select, skip, limit, strict, skip_errors: options.skipErrors, parameters };
     }
     return results("query", body, parts.length ? "value" : "document", options);
   }
@@ -122,25 +122,35 @@ export function database(connection, name) {
       await write(`DELETE ${documentRoute(id)}`, undefined, options, { query });
     },
     async updateMany(filter, patch, options) {
-      const body = bind({ filter: checked(filter), ...patchOf(patch) });
+      const body = bind({
+        filter: checked(filter),
+        ...patchOf(patch),
+        skip_errors: options?.skipErrors,
+      });
       return (await write("POST update_many", body, options)).modified;
     },
     async deleteMany(filter, options) {
-      return (await write("POST delete_many", bind({ filter: checked(filter) }), options)).deleted;
+      const body = bind({ filter: checked(filter), skip_errors: options?.skipErrors });
+      return (await write("POST delete_many", body, options)).deleted;
     },
 
     find: (filter, options = {}) => results("query", queryOf(filter, options), "document", options),
     select: (value, options = {}) =>
       results("query", queryOf(options.filter, options, value), "value", options),
-    async count(filter, { signal } = {}) {
-      const body = bind({ filter: checked(filter) });
+    async count(filter, { signal, skipErrors } = {}) {
+      const body = bind({ filter: checked(filter), skip_errors: skipErrors });
       const request = { method: "POST", path: `${base}/count`, body, signal, reads: true };
       return (await connection.call(request)).count;
     },
     pipeline: (steps, options = {}) =>
       results(
         "pipeline",
-        bind({ steps, strict: options.strict, pipelines: options.pipelines }),
+        bind({
+          steps,
+          strict: options.strict,
+          skip_errors: options.skipErrors,
+          pipelines: options.pipelines,
+        }),
         "result",
         options,
       ),
@@ -237,8 +247,16 @@ function conditionOf(options) {
  * @param {QueryOptions} options
  * @param {Lambda} [select]
  */
-function queryOf(filter, { sort, descending, skip, limit, strict }, select) {
+function queryOf(filter, { sort, descending, skip, limit, strict, skipErrors }, select) {
   const key = checked(sort) ?? "lambda d: d['_id']";
   const order = sort || descending ? { key, descending } : undefined;
-  return bind({ filter: checked(filter), select: checked(select), order, skip, limit, strict });
+  return bind({
+    filter: checked(filter),
+    select: checked(select),
+    order,
+    skip,
+    limit,
+    strict,
+    skip_errors: skipErrors,
+  });
 }

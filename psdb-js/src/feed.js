@@ -20,8 +20,13 @@ const MAX_URL_LENGTH = 4000;
  * @param {FeedOptions & { live?: boolean }} options
  */
 export async function* follow(connection, path, options) {
-  const { after, since, snapshot, strict, live, signal } = options;
-  const always = { ...bind({ filter: checked(options.filter) }), strict, live };
+  const { after, since, snapshot, strict, skipErrors, live, signal } = options;
+  const always = {
+    ...bind({ filter: checked(options.filter) }),
+    strict,
+    skip_errors: skipErrors,
+    live,
+  };
   const inUrl = { parameters: always.parameters && stringify(always.parameters) };
   const isLong = encodeURIComponent(stringify(always)).length > MAX_URL_LENGTH;
   const begunAt = Date.now();

@@ -33,7 +33,7 @@ export interface ConnectOptions {
   token?: string | (() => string | undefined);
   /** How long a request and its retries may take: 30 s. A stream has this time for each batch. */
   timeoutMillis?: number;
-  /** Gets the reports of skipped documents and the notes of pipelines: `console.warn`. */
+  /** Gets the reports of `skipErrors`, and the notes of writes: `console.warn`. */
   onWarning?: (text: string) => void;
 }
 
@@ -99,12 +99,17 @@ export interface UpdateOptions extends ChangeOptions {
   upsert?: boolean;
 }
 
-export interface QueryOptions extends CallOptions {
+export interface SkipOption {
+  /** Leaves out the documents on which a lambda raises, with a warning. Otherwise the call fails. */
+  skipErrors?: boolean;
+}
+
+export interface QueryOptions extends CallOptions, SkipOption {
   sort?: Lambda;
   descending?: boolean;
   skip?: number;
   limit?: number;
-  /** Fails if a lambda raises on a document. Otherwise that is skipped, with a warning. */
+  /** Evaluates the lambdas as Python does: a missing field raises, instead of being unknown. */
   strict?: boolean;
 }
 
@@ -119,7 +124,10 @@ export interface Results<R> extends AsyncIterable<R> {
  */
 export type Field = string | Lambda;
 
-export interface SearchOptions extends Pick<QueryOptions, "signal" | "skip" | "strict"> {
+export interface SearchOptions extends Pick<
+  QueryOptions,
+  "signal" | "skip" | "strict" | "skipErrors"
+> {
   /** A further condition. It applies before the limit. */
   filter?: Lambda;
   /** 10 by default. */
@@ -187,6 +195,8 @@ export interface Index extends SearchKind {
   fields: string[];
   state: "building" | "ready";
   entries: number;
+  /** How many documents do not fit a search index, such as vectors of another length. */
+  unindexed: number;
   /** The progress of its build. */
   documents_done: number;
   documents: number;
@@ -204,6 +214,7 @@ export interface FeedOptions extends CallOptions {
   /** Starts with the documents that exist. */
   snapshot?: boolean;
   strict?: boolean;
+  skipErrors?: boolean;
 }
 
 export interface FeedEvent<T> {
@@ -247,17 +258,21 @@ export interface Database<T> {
   replace(id: string, document: New<T>, options?: UpdateOptions): Promise<Stored<T>>;
   delete(id: string, options?: ChangeOptions): Promise<void>;
   /** Returns how many documents it has changed. It is not atomic. */
-  updateMany(filter: Lambda, patch: Partial<T> | Lambda, options?: WriteOptions): Promise<number>;
-  deleteMany(filter: Lambda, options?: WriteOptions): Promise<number>;
+  updateMany(
+    filter: Lambda,
+    patch: Partial<T> | Lambda,
+    options?: WriteOptions & SkipOption,
+  ): Promise<number>;
+  deleteMany(filter: Lambda, options?: WriteOptions & SkipOption): Promise<number>;
 
   find(filter?: Lambda, options?: QueryOptions): Results<Stored<T>>;
   /** The values that a lambda computes from the documents. */
   select<V = unknown>(value: Lambda, options?: QueryOptions & { filter?: Lambda }): Results<V>;
-  count(filter?: Lambda, options?: CallOptions): Promise<number>;
+  count(filter?: Lambda, options?: CallOptions & SkipOption): Promise<number>;
   /** Runs steps in the form of the HTTP API, with a `Lambda` in place of each text of one. */
   pipeline<V = unknown>(
     steps: readonly object[],
-    options?: CallOptions & { strict?: boolean; pipelines?: readonly object[] },
+    options?: CallOptions & SkipOption & { strict?: boolean; pipelines?: readonly object[] },
   ): Results<V>;
 
   /**
@@ -289,7 +304,7 @@ export interface Database<T> {
    */
   live(
     filter?: Lambda,
-    options?: CallOptions & { strict?: boolean },
+    options?: CallOptions & SkipOption & { strict?: boolean },
   ): AsyncIterable<ReadonlyMap<string, Stored<T>>>;
 }
 

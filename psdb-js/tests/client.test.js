@@ -115,6 +115,9 @@ test("a value in a lambda never becomes code", async () => {
   assert.deepEqual(await notes.pipeline(steps).toArray(), [2n ** 60n + 1n]);
 
   assert.equal(await notes.count(lambda`d: d.missing`), 0);
+  const raising = lambda`d: d.missing != 1`;
+  await assert.rejects(notes.count(raising), { reason: "LAMBDA_RAISED" });
+  assert.equal(await notes.count(raising, { skipErrors: true }), 0);
   assert.match(warnings.pop(), /skipped: 2.*missing/);
   const strict = notes.find(lambda`d: d.missing`, { strict: true });
   await assert.rejects(strict.toArray(), { reason: "LAMBDA_RAISED" });

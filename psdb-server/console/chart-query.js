@@ -38,7 +38,7 @@ export function chartSteps({ group, filter, of, each, measure, order }, limit, f
   if (forLinks && !STORED_VALUE.test(operand(group))) {
     const written = `f"{k!r}"[:${MAX_KEY_LENGTH + 1}]`;
     if (each) {
-      // As in `unnest`, null has no elements, and another value that is no list is skipped.
+      // As in `unnest`, null has no elements, and another value that is no list raises.
       const elements = "[] if v is None else v if isinstance(v, tuple) else [] + v";
       const pairs = `[[k, ${written}] for k in (${elements})]`;
       list = `lambda d: (lambda v: ${pairs})(${operand(group)})`;
@@ -69,10 +69,19 @@ export function groupFilter({ group, filter, each }, result) {
   const key = typeof written === "string" ? written : literal(result.get("group") ?? null);
   if (key.length > MAX_KEY_LENGTH) return undefined;
 
-  // `in` also searches texts and objects, which the chart skips.
+  // `in` also searches texts and objects, which have no elements in the chart.
   const value = operand(group);
-  const condition = each
-    ? `isinstance(${value}, (list, tuple)) and ${key} in ${value}`
-    : `${value} == ${key}`;
+  const isEqual = key === "None" ? isNull(value) : `${value} == ${key}`;
+  const condition = each ? `isinstance(${value}, (list, tuple)) and ${key} in ${value}` : isEqual;
   return source(filter) ? `${operand(filter)} and ${condition}` : condition;
+}
+
+/**
+ * The condition that a key is null or unknown. An index serves the first form.
+ * @param {string} value
+ */
+function isNull(value) {
+  return STORED_VALUE.test(value) && !/\[|\.(?!get\()/.test(value)
+    ? `${value} == None`
+    : `([${value}] or [None]) == [None]`;
 }

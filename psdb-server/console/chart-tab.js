@@ -14,8 +14,8 @@ import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
 import { source } from "./lambda.js";
 import { loader } from "./loading.js";
-import { emptyState, resultNotices } from "./notices.js";
-import { databaseLink, go, linkWith, route } from "./router.js";
+import { emptyState, skippedNotice } from "./notices.js";
+import { databaseLink, go, linkWith, route, skipErrors } from "./router.js";
 import { inlineValue } from "./value-view.js";
 
 /** @import { Chart } from "./chart-query.js" */
@@ -88,8 +88,9 @@ export function chartTab({ name, path, signal, describe }) {
 
   function update() {
     const chart = currentChart();
-    if (JSON.stringify(chart) === shown) return;
-    shown = JSON.stringify(chart);
+    const wanted = JSON.stringify([chart, skipErrors()]);
+    if (wanted === shown) return;
+    shown = wanted;
 
     group.set(chart.group);
     filter.set(chart.filter);
@@ -112,6 +113,7 @@ export function chartTab({ name, path, signal, describe }) {
         each: each.input.checked ? "1" : "",
         measure: measure.value,
         order: order.value,
+        skip_errors: "",
       }),
     );
   });
@@ -142,7 +144,7 @@ async function readGroups(path, chart, signal) {
   try {
     // One more shows whether there are others.
     const steps = chartSteps(chart, MAX_GROUPS + 1, true);
-    return await collect(`${path}/pipeline`, { steps }, signal);
+    return await collect(`${path}/pipeline`, { steps, skip_errors: skipErrors() }, signal);
   } catch (error) {
     if (error instanceof ApiError && error.reason === "INVALID_QUERY") {
       // The error of a pipeline names only a step. That of a query names the lambda.
@@ -179,10 +181,10 @@ function suggestions({ fields }) {
  */
 function render(database, chart, answer) {
   const { results } = answer;
-  const warnings = resultNotices(answer);
+  const skipped = skippedNotice(answer.skipped);
   if (!results.length)
     return [
-      ...warnings,
+      skipped,
       emptyState(
         "chart",
         "No groups",
@@ -230,9 +232,10 @@ function render(database, chart, answer) {
   );
   const curl = curlButton(`${databasePath(database)}/pipeline`, () => ({
     steps: chartSteps(chart, MAX_GROUPS, false),
+    skip_errors: skipErrors(),
   }));
   return [
-    ...warnings,
+    skipped,
     h(
       "section",
       "card chart",

@@ -70,7 +70,8 @@ export function documentsTab(context) {
   }
 
   function countAll() {
-    const body = { filter: currentQuery().filter };
+    const { filter, skip_errors } = currentQuery();
+    const body = { filter, skip_errors };
     loadTotal(
       (signal) => call("POST", `${path}/count`, { body, signal }),
       ({ count, skipped }) => [

@@ -44,7 +44,7 @@ export function indexesTab(context) {
       index.state === "ready"
         ? badge("ready", "good")
         : [meter(index.documents_done / index.documents), index.waits_for_space ?? "building"],
-      number(index.entries),
+      number(index.entries) + (index.unindexed ? `, ${number(index.unindexed)} unindexed` : ""),
       allowed &&
         button(
           "Drop",

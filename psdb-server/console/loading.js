@@ -2,8 +2,9 @@
 
 import { ApiError } from "./api.js";
 import { button } from "./controls.js";
-import { fill, rememberFocus } from "./dom.js";
+import { fill, h, rememberFocus } from "./dom.js";
 import { errorNotice } from "./notices.js";
+import { linkWith, skipErrors } from "./router.js";
 
 /** @import { Child } from "./dom.js" */
 
@@ -47,14 +48,12 @@ export function loader(target, parent, showElsewhere) {
       restoreFocus();
     } catch (error) {
       if (signal.aborted) return;
-      fill(
-        target,
-        !showElsewhere?.(error) &&
-          errorNotice(
-            error,
-            button("Try again", () => load(request, render)),
-          ),
-      );
+      const hasRaised = error instanceof ApiError && error.reason === "LAMBDA_RAISED";
+      const action =
+        hasRaised && !skipErrors()
+          ? h("a", { class: "button", href: linkWith({ skip_errors: "1" }) }, "Skip errors")
+          : button("Try again", () => load(request, render));
+      fill(target, (hasRaised || !showElsewhere?.(error)) && errorNotice(error, action));
     }
     target.removeAttribute("aria-busy");
   }

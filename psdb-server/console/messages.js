@@ -12,7 +12,7 @@
  *   column?: number, code?: string, retryable?: boolean }} Failure
  * @typedef {{ name: string, fields: string[], state: string, entries: number, unique: boolean,
  *   documents_done: number, documents: number, only_if?: string, waits_for_space?: string,
- *   text?: string, vector?: number, signs?: number }} Index
+ *   unindexed: number, text?: string, vector?: number, signs?: number }} Index
  * @typedef {{ name: string, state: string, shards: number[], indexes: Index[], documents: number,
  *   bytes: number }} Database
  * @typedef {{ field: string, age_millis?: number, unit?: string }} Expiry
@@ -23,7 +23,8 @@
  * @typedef {{ fields: Field[], documents: number, has_more_documents: boolean,
  *   has_more_fields: boolean }} Description
  * @typedef {{ count: number, first_id: string, first_error: string }} Skipped
- * @typedef {{ filter?: string, select?: string, order?: { key: string, descending: boolean } }} Query
+ * @typedef {{ filter?: string, select?: string, order?: { key: string, descending: boolean },
+ *   skip_errors?: boolean }} Query
  * @typedef {{ results: Json[], skipped?: Skipped, note?: string,
  *   next_page_token?: string }} Results
  * @typedef {{ step: string, text: string, inputs?: PlanStep[], advice?: string,

@@ -7,7 +7,7 @@ import { icon } from "./icons.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { IconName } from "./icons.js" */
-/** @import { Failure, Results, Skipped } from "./messages.js" */
+/** @import { Failure, Skipped } from "./messages.js" */
 
 const TOAST_MILLIS = 4000;
 
@@ -126,19 +126,8 @@ export function skippedNotice(skipped) {
     [
       ...(skipped.first_id ? ["The first is ", h("code", {}, skipped.first_id), ": "] : []),
       h("code", {}, shorten(skipped.first_error, 300)),
-      skipped.first_error.includes("KeyError") &&
-        '. Write d.get("field") for a field that may be missing.',
     ],
   );
-}
-
-/**
- * Returns the notices on the skipped documents and the notes of a pipeline.
- * @param {Results} answer
- */
-export function resultNotices({ skipped, note = "" }) {
-  const notes = note.split("\n").filter(Boolean);
-  return [skippedNotice(skipped) ?? [], notes.map((it) => notice("warning", sentence(it)))].flat();
 }
 
 /**

@@ -12,17 +12,17 @@ import { fill, h, patch } from "./dom.js";
 import { counted, sentence } from "./format.js";
 import { print } from "./json.js";
 import { loader } from "./loading.js";
-import { emptyState, lateNotice, notice, resultNotices } from "./notices.js";
+import { emptyState, lateNotice, notice, skippedNotice } from "./notices.js";
 import { pipelineForm } from "./pipeline-form.js";
 import { StepError, readSteps, requestSteps } from "./pipeline-steps.js";
 import { resultsAsJson, resultsAsTable, viewLinks } from "./results-view.js";
-import { go, linkWith, route } from "./router.js";
+import { go, linkWith, route, skipErrors } from "./router.js";
 import { may } from "./session.js";
 
 /** @import { Context, Tab } from "./database-view.js" */
 /** @import { Results } from "./messages.js" */
 
-/** @typedef {{ steps: object[], strict?: boolean }} Request */
+/** @typedef {{ steps: object[], skip_errors?: boolean }} Request */
 
 const MAX_RESULTS = 100;
 const RESULT_BYTES = 8 << 20;
@@ -33,12 +33,12 @@ const RESULT_BYTES = 8 << 20;
  */
 export function pipelineTab({ name, path, signal, fitting, describe }) {
   const editor = pipelineForm(describe);
-  const strict = checkbox("Fail instead of skipping");
+  const skips = checkbox("Skip errors");
   const form = h(
     "form",
     "card query pipeline",
     editor.element,
-    h("div", "actions", strict.element, submitButton("Run")),
+    h("div", "actions", skips.element, submitButton("Run")),
   );
   const views = h("nav", { class: "segments", "aria-label": "View" });
   const content = h("div", "stack");
@@ -101,7 +101,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
     const show = route().params.view === "json" ? resultsAsJson : resultsAsTable;
     return [
       target && intoNotice(target, () => insert(target, request)),
-      ...resultNotices(answer),
+      skippedNotice(answer.skipped),
       h(
         "div",
         "row",
@@ -131,8 +131,8 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
 
   /** @param {Request} request of the last run */
   function isEdited(request) {
-    const isStrict = Boolean(request.strict);
-    return running !== JSON.stringify(editor.steps()) || strict.input.checked !== isStrict;
+    const hasSkipped = Boolean(request.skip_errors);
+    return running !== JSON.stringify(editor.steps()) || skips.input.checked !== hasSkipped;
   }
 
   /** @param {boolean} thenInsert */
@@ -142,7 +142,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
     go(
       linkWith({
         steps: steps.length ? JSON.stringify(steps) : "",
-        strict: strict.input.checked ? "1" : "",
+        skip_errors: skips.input.checked ? "1" : "",
       }),
     );
     asksAfterRun = thenInsert;
@@ -151,7 +151,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
   function update() {
     const { params } = route();
     patch(views, viewLinks());
-    const wanted = JSON.stringify([params.steps, params.strict]);
+    const wanted = JSON.stringify([params.steps, params.skip_errors]);
     if (wanted === shown) {
       const focused = document.activeElement;
       if (last) fill(content, render(last));
@@ -167,7 +167,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
       // The run reports it.
       editor.set([]);
     }
-    strict.input.checked = Boolean(params.strict);
+    skips.input.checked = Boolean(params.skip_errors);
     editor.clearErrors();
     running = JSON.stringify(editor.steps());
     reload();
@@ -182,8 +182,7 @@ export function pipelineTab({ name, path, signal, fitting, describe }) {
 
 /** @returns {Request} */
 function currentRequest() {
-  const { steps, strict } = route().params;
-  return { steps: requestSteps(readSteps(steps)), strict: strict ? true : undefined };
+  return { steps: requestSteps(readSteps(route().params.steps)), skip_errors: skipErrors() };
 }
 
 /**
@@ -233,7 +232,7 @@ function askInsert(database, path, target, request) {
     const [summary] = answer.results;
     const inserted = Number(summary instanceof Map && print(summary.get("inserted") ?? null));
     lateNotice(notice("good", `Inserted ${counted(inserted, "document")} into ${target}`));
-    resultNotices(answer).forEach(lateNotice);
+    skippedNotice(answer).forEach(lateNotice);
   });
 }
 

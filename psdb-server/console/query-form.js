@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
 import { source } from "./lambda.js";
-import { go, linkWith, route } from "./router.js";
+import { go, linkWith, route, skipErrors } from "./router.js";
 
 /** @import { Context } from "./database-view.js" */
 /** @import { Query } from "./messages.js" */
@@ -19,6 +19,7 @@ export function currentQuery() {
     filter: source(filter),
     select: source(select),
     order: key ? { key, descending: Boolean(desc) } : undefined,
+    skip_errors: skipErrors(),
   };
 }
 
@@ -57,6 +58,7 @@ export function queryForm({ describe }, verb, run) {
         sort: sort.input.value,
         select: select.input.value,
         desc: descending.input.checked ? "1" : "",
+        skip_errors: "",
       }),
     );
   });

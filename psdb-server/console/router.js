@@ -31,6 +31,11 @@ export function route() {
   return { section, database, tab, params };
 }
 
+/** The field `skip_errors` of the requests of this place. */
+export function skipErrors() {
+  return route().params.skip_errors ? true : undefined;
+}
+
 /**
  * Returns a query string without the empty parameters.
  * @param {Params} params

@@ -7,7 +7,7 @@ import { shorten } from "./format.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
 import { source } from "./lambda.js";
-import { go, linkWith, route } from "./router.js";
+import { go, linkWith, route, skipErrors } from "./router.js";
 
 /** @import { Context } from "./database-view.js" */
 
@@ -72,6 +72,7 @@ export function searchForm({ describe }, run) {
         language: language.value.trim(),
         any: anyWord.input.checked ? "1" : "",
         filter: filter.input.value,
+        skip_errors: "",
       }),
     );
   });
@@ -92,7 +93,7 @@ export function searchForm({ describe }, run) {
     element,
 
     update() {
-      const wanted = JSON.stringify(currentSearch());
+      const wanted = JSON.stringify([currentSearch(), skipErrors()]);
       if (wanted === shown) return;
       shown = wanted;
 

@@ -14,7 +14,7 @@ import { literal } from "./lambda.js";
 import { loader } from "./loading.js";
 import { emptyState, skippedNotice } from "./notices.js";
 import { linkToDocument } from "./results-view.js";
-import { databaseLink } from "./router.js";
+import { databaseLink, skipErrors } from "./router.js";
 import { currentSearch, searchForm } from "./search-form.js";
 
 /** @import { Search } from "./client/search.js" */
@@ -71,7 +71,7 @@ export function searchTab(context) {
     fill(lambdas, lambdasView(search));
 
     const select = `lambda ${search.document}: [${search.document}["_id"], ${search.score}]`;
-    const query = { ...search.query, select, limit: MAX_HITS };
+    const query = { ...search.query, select, limit: MAX_HITS, skip_errors: skipErrors() };
     const { results, skipped } = await collect(`${path}/query`, query, signal);
     /** @type {[string, number][]} */
     const scores = results.map((it) => JSON.parse(print(it)));

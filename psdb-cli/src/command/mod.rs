@@ -192,13 +192,14 @@ pub(crate) enum Command {
     Exit,
 }
 
-/// How answers are shown.
+/// What `set` chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Setting {
     Output(Format),
     Pager(bool),
     /// The largest number of rows in a table on a terminal.
     Rows(usize),
+    SkipErrors(bool),
 }
 
 /// A system shell that can complete the commands of `psdb`.

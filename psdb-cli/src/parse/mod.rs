@@ -264,13 +264,18 @@ impl Parser<'_> {
                 "off" => Setting::Pager(false),
                 other => return Err(format!("the pager is on or off, not '{other}'")),
             },
+            "skip_errors" => match self.word("on or off after 'skip_errors'")?.as_str() {
+                "on" => Setting::SkipErrors(true),
+                "off" => Setting::SkipErrors(false),
+                other => return Err(format!("skip_errors is on or off, not '{other}'")),
+            },
             "rows" => {
                 let rows = self.number("rows")?;
                 Setting::Rows(usize::try_from(rows).map_err(|_| format!("{rows} is too large"))?)
             }
             other => {
                 return Err(format!(
-                    "there is no setting '{other}'; there are output, pager, rows"
+                    "there is no setting '{other}'; there are output, pager, rows, skip_errors"
                 ));
             }
         }))

@@ -356,8 +356,8 @@ impl<'a> Reader<'a> {
             return Err(format!("'{word}' is not a field; {hint}; {ODD_NAME}"));
         }
         let text = self.words.text("a field or a lambda", &[ExpectedToken::Field])?;
-        let (text, field) = if is_lambda(text) {
-            (text.to_owned(), None)
+        let (lambda, field) = if is_lambda(text) {
+            (Lambda::from(text), None)
         } else {
             let path: Vec<String> = FieldPath::parse(text)?.names().map(str::to_owned).collect();
             if let Some(lambda) = spellings::of_position(text, &path) {
@@ -367,11 +367,10 @@ impl<'a> Reader<'a> {
                 ));
             }
             let mut names = names_of(text)?;
-            let reading = Lambda::of_path(&FieldPath::parse(text)?);
-            (reading.into_text(), names.pop())
+            (Lambda::of_path(&FieldPath::parse(text)?), names.pop())
         };
-        self.lambdas.push(text.clone());
-        Ok(Operand { lambda: text.into(), field })
+        self.lambdas.push(lambda.text().to_owned());
+        Ok(Operand { lambda, field })
     }
 
     /// The name after `as`, if that comes next.

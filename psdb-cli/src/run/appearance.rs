@@ -11,6 +11,7 @@ impl Runner {
             None => {}
             Some(Setting::Output(format)) => self.output.set_format(format),
             Some(Setting::Rows(rows)) => self.output.screen_rows = rows,
+            Some(Setting::SkipErrors(on)) => self.skips_errors = on,
             Some(Setting::Pager(on)) => match self.output.screen() {
                 Some(screen) if !on || screen.has_pager() => screen.uses_pager = on,
                 Some(_) => {
@@ -32,7 +33,10 @@ impl Runner {
             ("output", Json::text(format)),
             ("pager", Json::Bool(uses_pager)),
             ("rows", (rows as u64).into()),
+            ("skip_errors", Json::Bool(self.skips_errors)),
         ];
-        self.output.answer("set", &format!("output {format}, pager {pager}, rows {rows}"), fields)
+        let skips = if self.skips_errors { "on" } else { "off" };
+        let text = format!("output {format}, pager {pager}, rows {rows}, skip_errors {skips}");
+        self.output.answer("set", &text, fields)
     }
 }

@@ -238,7 +238,10 @@ fn row(index: &IndexInfo, unique: Option<&UniqueIndex>, waits: bool) -> Vec<Stri
         index.name.to_string(),
         field_list(&index.fields),
         state(index) + &progress + if waits { ", waits for space" } else { "" },
-        index.entries.to_string(),
+        match index.unindexed {
+            0 => index.entries.to_string(),
+            unindexed => format!("{}, {unindexed} unindexed", index.entries),
+        },
         unique,
     ]
 }
@@ -258,6 +261,7 @@ fn object(
         ("documents", index.documents.into()),
     ];
     fields.extend(kind.map(|kind| ("kind", Json::text(kind.to_string()))));
+    fields.extend((index.unindexed > 0).then(|| ("unindexed", index.unindexed.into())));
     fields.extend(waits.then_some(("waits_for_space", Json::Bool(true))));
     // Most indexes are not unique, and do not have these fields.
     if let Some(unique) = unique {

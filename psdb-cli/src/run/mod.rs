@@ -84,6 +84,8 @@ pub(crate) struct Runner {
     source: Option<PipelineOrigin>,
     /// Which state the command that runs reads.
     reading: Reading,
+    /// Whether commands leave out the documents on which a lambda raises.
+    skips_errors: bool,
     /// Whether the user knows that the data directory does not exist.
     knows_of_missing_directory: bool,
     console: Option<psdb_server::Console>,
@@ -124,6 +126,7 @@ impl Runner {
             lambdas: Vec::new(),
             source: None,
             reading: Reading::Latest,
+            skips_errors: false,
             knows_of_missing_directory: false,
             console: None,
         }
@@ -132,6 +135,11 @@ impl Runner {
     /// The same runner, with values for names in lambdas.
     pub(crate) fn with_parameters(self, parameters: Parameters) -> Runner {
         Runner { parameters, ..self }
+    }
+
+    /// The same runner, whose commands skip errors at first, or do not.
+    pub(crate) fn skipping_errors(self, skips_errors: bool) -> Runner {
+        Runner { skips_errors, ..self }
     }
 
     /// The same runner, with the location for the commands that it suggests.
@@ -160,6 +168,12 @@ impl Runner {
 
     pub(crate) fn into_connection(self) -> ShellConnection {
         self.connection
+    }
+
+    /// A database outside of any transaction, which skips errors if the user wants that.
+    pub(crate) fn database_named(&self, name: &str) -> psdb::Database {
+        let database = self.connection.client().database(name);
+        if self.skips_errors { database.skip_errors() } else { database }
     }
 
     /// The values for names in lambdas.
@@ -291,7 +305,7 @@ impl Runner {
 
     fn documents_of(&self, database: &str) -> Documents {
         let client = self.transactions.client().unwrap_or(self.connection.client());
-        Documents::new(client, database).reading(self.reading)
+        Documents::new(client, database).reading(self.reading).skip_errors(self.skips_errors)
     }
 }
 

@@ -24,6 +24,7 @@ impl Runner {
 
     pub(super) async fn explain_pipeline(&mut self, pipeline: Pipeline, analyze: bool) -> Done {
         let documents = Documents::new(&self.client(), &pipeline.source.database);
+        let documents = documents.skip_errors(self.skips_errors);
         let documents = self.with_files(documents, pipeline.files).await?;
         self.show_plan(&documents.explain_pipeline(pipeline.spec, analyze).await?).await
     }

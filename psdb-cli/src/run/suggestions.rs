@@ -2,8 +2,8 @@
 //!
 //! A suggestion needs questions to the database, each of which may take [`TIMEOUT`]. So a script
 //! is only told a similar field, after a lambda has raised an exception, and never in the format
-//! `json`. The exception is a pipeline, where a wrong name is silently null: a script is always
-//! told a similar field, from a sample alone. No question is a part of a transaction.
+//! `json`. The exception is a pipeline, where a wrong name is null: a script is always told a
+//! similar field, from a sample alone. No question is a part of a transaction.
 
 use std::time::Duration;
 
@@ -200,7 +200,7 @@ impl Runner {
 
     /// The documents outside of any transaction, where a read causes no conflict.
     pub(super) fn committed_documents(&self) -> Option<Documents> {
-        Some(Documents::new(&self.client(), self.database.as_ref()?))
+        Some(Documents::new(&self.client(), self.database.as_ref()?).skip_errors(true))
     }
 }
 

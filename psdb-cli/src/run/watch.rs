@@ -66,7 +66,7 @@ impl Runner {
     }
 
     async fn open_feed(&self, watch: Watch) -> Result<Feed, Failure> {
-        let database = self.client().database(&self.current()?);
+        let database = self.database_named(&self.current()?);
         let request = match watch.filter {
             Some(filter) if watch.is_live => database.live(filter),
             Some(filter) => database.watch().filter(filter),

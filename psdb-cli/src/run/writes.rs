@@ -73,6 +73,9 @@ impl Runner {
     /// Asks on which documents the lambdas of `find_and_update` raise, since its answer omits it.
     /// Returns `None` if that read fails, or if its answer would not be shown.
     async fn skipped_by_find(&self, query: QuerySpec) -> Option<SkippedDocuments> {
+        if !self.skips_errors {
+            return Some(SkippedDocuments::default());
+        }
         if self.output.is_quiet() && self.output.format() != Format::Json {
             return None;
         }

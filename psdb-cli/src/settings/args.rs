@@ -71,6 +71,9 @@ pub(crate) struct Common {
     /// Write all CSV and TSV for spreadsheets, so that no text becomes a formula
     #[arg(long, global = true)]
     pub(crate) for_spreadsheets: bool,
+    /// Leave out the documents on which a lambda raises, and count them, instead of failing
+    #[arg(long, global = true)]
+    pub(crate) skip_errors: bool,
     /// Read settings from the table [client] of FILE; the default is psdb.toml here, if it exists
     /// [env: PSDB_CONFIG]
     #[arg(long, value_name = "FILE", global = true)]

@@ -151,6 +151,7 @@ pub(crate) struct Settings {
     pub(crate) yes: bool,
     /// Write all CSV and TSV for people, not for `import`.
     pub(crate) for_spreadsheets: bool,
+    pub(crate) skip_errors: bool,
     pub(crate) quiet: bool,
     pub(crate) verbose: bool,
     /// Use colours on standard error.
@@ -230,6 +231,7 @@ impl Settings {
             timeout: timeout.as_deref().map(duration).transpose()?,
             yes: common.yes,
             for_spreadsheets: common.for_spreadsheets,
+            skip_errors: common.skip_errors,
             quiet: common.quiet,
             verbose: common.verbose,
             color: uses_color(terminal.stderr),

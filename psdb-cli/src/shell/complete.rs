@@ -291,9 +291,9 @@ fn outside_of_lambdas(
         (Some("master"), None) => owned(&["add", "lead", "remove"]),
         (Some("shard"), None) => owned(&["lead", "move"]),
         (Some("upgrade"), None) => owned(&["finish"]),
-        (Some("set"), None) => owned(&["output", "pager", "rows"]),
+        (Some("set"), None) => owned(&["output", "pager", "rows", "skip_errors"]),
         (Some("set"), Some("output")) => owned(&["csv", "json", "ndjson", "simple", "table"]),
-        (Some("set"), Some("pager")) => owned(&["off", "on"]),
+        (Some("set"), Some("pager" | "skip_errors")) => owned(&["off", "on"]),
         (Some("completion"), None) => owned(&["bash", "fish", "zsh"]),
         (Some(command @ ("import" | "export")), _) if word.starts_with("--") => {
             owned(&help::topic_of(command)?.options())

@@ -49,7 +49,7 @@ impl Runner {
         // If the lambda is wrong, the command itself reports it.
         let bound = query.filter.as_ref().and_then(|it| self.parameters().bind_to(it.text()).ok());
         let Some(filter) = bound.filter(|_| spec.edit == Edit::Delete) else { return Ok(None) };
-        let database = self.connection().client().database(name);
+        let database = self.database_named(name);
         let Ok(Count { count: matching, .. }) = database.count(filter).await else {
             return Ok(None);
         };

@@ -102,20 +102,19 @@ fn results_are_sorted_skipped_and_limited_across_shards() {
     assert_eq!(numbers(104), by_id.iter().map(|(_, n)| *n).collect::<Vec<_>>());
 }
 
-/// Documents on which a lambda raises an exception are counted as skipped, and the first one is
-/// reported.
+/// With `--skip-errors`, documents on which a lambda raises are counted, and the first is named.
 #[test]
 fn documents_on_which_a_lambda_raises_are_counted() {
-    let script = "create c\nuse c\ninsert {\"_id\": \"a\", \"n\": 1}\ninsert {\"_id\": \"b\"}\n\
-                  insert {\"_id\": \"c\", \"n\": null}\ncount lambda d: d[\"n\"] > 0\n";
-    let json = run(&["-o", "json"], script);
+    let script = "create c\nuse c\ninsert {\"_id\": \"a\", \"n\": 1}\ninsert {\"_id\": \"b\", \"n\": []}\n\
+                  insert {\"_id\": \"c\", \"n\": \"2\"}\ncount lambda d: d[\"n\"] > 0\n";
+    let json = run(&["--skip-errors", "-o", "json"], script);
     let answer = &json.objects()[5];
     assert_eq!((&answer["count"], &answer["skipped"]), (&1.into(), &2.into()), "{answer}");
     assert_eq!(answer["first_error"]["id"], "b");
     let message = answer["first_error"]["message"].as_str().expect("a message");
-    assert!(message.contains("KeyError"), "{message}");
+    assert!(message.contains("TypeError"), "{message}");
 
-    let simple = run(&["-o", "simple"], script);
+    let simple = run(&["--skip-errors", "-o", "simple"], script);
     assert!(simple.out.ends_with("\n1\n"), "{}", simple.out);
     assert!(simple.err.contains("skipped 2 documents"), "{}", simple.err);
 }
@@ -330,7 +329,7 @@ fn a_parameter_does_not_move_the_caret_from_a_mistake() {
 /// A field whose name is a parameter gets the same note as any other.
 #[test]
 fn a_misspelt_field_in_a_parameter_is_noted() {
-    let script = "create c\nuse c\ninsert {\"title\": 1}\ncount lambda d: d[field] > 0\n";
+    let script = "create c\nuse c\ninsert {\"title\": 1}\ncount lambda d: d[field] != 0\n";
     let ran = run(&["-o", "simple", "-p", "field=titel"], script);
     assert!(ran.err.contains("no document has 'titel'; there is 'title'"), "{ran:?}");
 }

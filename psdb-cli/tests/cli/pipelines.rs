@@ -94,8 +94,7 @@ fn a_pipeline_has_the_options_of_a_query() {
     assert!(stale["age_millis"].is_u64() && stale["command"] == "from", "{stale}");
 
     let raising = "from orders sort by select 'lambda d: d[\"n\"]'";
-    let skipped = shell.done(raising);
-    assert_eq!((&skipped["results"], &skipped["skipped"]), (&json!([4, 2, 1]), &json!(1)));
+    assert_eq!(results(&mut shell, raising), json!([4, 2, 1, null]));
     assert_refused(&mut shell, &format!("{raising} strict"), &["step 2 (select)", "KeyError"]);
 }
 
@@ -156,8 +155,6 @@ fn a_script_is_told_a_similar_field() {
 
     let right = notes(&["from people group town count", "count lambda d: d.get('Town')"]);
     assert!(!right.contains("there is"), "{right}");
-    let later = notes(&["from people set t 'lambda d: d.town' group 'lambda d: d.t.hour' count"]);
-    assert!(later.contains("skipped 2") && !later.contains("brackets"), "{later}");
 }
 
 #[test]

@@ -240,7 +240,8 @@ fn control_characters_never_reach_the_terminal() {
     check("query 'lambda d: True' into /dev/tty");
     for format in ["simple", "table", "csv", "json", "ndjson"] {
         terminal.run(&format!("set output {format}"));
-        for command in ["readall", "describe", "group lambda d: d['_id']", "count lambda d: d['x']"]
+        for command in
+            ["readall", "describe", "group lambda d: d['_id']", "count lambda d: not d['x']"]
         {
             terminal.press(&format!("{command}\r"));
             terminal.until("\n");

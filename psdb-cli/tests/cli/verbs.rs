@@ -76,8 +76,8 @@ fn groups_and_values_of_the_films() {
     }
     assert_eq!(answers[2]["values"], json!(names));
 
-    // No film has the field 'Nothing': each one is skipped, or is an error with 'strict'.
-    assert_eq!((&answers[3]["values"], &answers[3]["skipped"]), (&json!([]), &json!(COUNT)));
+    // No film has the field 'Nothing': it is null, or an error with 'strict'.
+    assert_eq!((&answers[3]["values"], &answers[3]["skipped"]), (&json!([null]), &json!(0)));
     assert_eq!(answers[4]["ok"], false, "{}", answers[4]);
     let message = answers[4]["error"]["message"].as_str().expect("a message");
     assert!(message.contains("KeyError: 'Nothing'"), "{message}");
@@ -100,12 +100,11 @@ fn many_films_are_updated_and_deleted() {
     let rating = |film: &Value| film["IMDB Rating"].as_f64();
     let mut loved: Vec<f64> = films.iter().filter_map(rating).filter(|r| *r > 8.5).collect();
     loved.sort_by(|a, b| b.total_cmp(a));
-    let rated = films.iter().filter(|film| rating(film).is_some()).count();
 
     let answer = &answers[0];
     assert_eq!(answer["matched"], loved.len(), "{answer}");
     assert_eq!(answer["modified"], loved.len(), "{answer}");
-    assert_eq!(answer["skipped"], COUNT - rated, "a film without a rating raises: {answer}");
+    assert_eq!(answer["skipped"], 0, "a null rating does not match: {answer}");
     assert_eq!(
         (&answers[1]["count"], &answers[2]["count"]),
         (&json!(loved.len()), &json!(loved.len()))
@@ -144,20 +143,19 @@ fn after_inserts(format: &str) -> (String, String) {
 #[test]
 fn every_form_has_its_answers() {
     let (simple, notes) = after_inserts("simple");
-    let expected = "\"x\": 5\n\"y\": 2\n\"x\"\n\"y\"\n\
+    let expected = "null: 8\n\"x\": 5\n\"y\": 2\nnull\n\"x\"\n\"y\"\n\
                     {\"double\": 2}\n{\"double\": 4}\n{\"double\": 8}\n1\n2\n\
                     Updated 2 of 2 matching documents\nDeleted 1 of 1 matching document\n";
     assert_eq!(simple, expected);
-    assert!(notes.contains("skipped 1 document on"), "{notes}");
+    assert!(!notes.contains("skipped"), "{notes}");
 
     let (ndjson, _) = after_inserts("ndjson");
-    assert!(ndjson.starts_with("{\"key\": \"x\", \"value\": 5}\n"), "{ndjson}");
+    assert!(ndjson.starts_with("{\"key\": null, \"value\": 8}\n"), "{ndjson}");
 
     let (json, _) = after_inserts("json");
     let first = concat!(
-        r#"{"ok":true,"command":"group","groups":[{"key": "x", "value": 5},"#,
-        r#"{"key": "y", "value": 2}],"skipped":1,"#,
-        r#""first_error":{"id":"d","message":"KeyError: 'k'"}}"#
+        r#"{"ok":true,"command":"group","groups":[{"key": null, "value": 8},"#,
+        r#"{"key": "x", "value": 5},{"key": "y", "value": 2}],"skipped":0}"#,
     );
     let lines: Vec<&str> = json.lines().collect();
     assert_eq!(lines[0], first);
@@ -172,12 +170,16 @@ fn every_form_has_its_answers() {
 
     let (csv, _) = after_inserts("csv");
     assert!(
-        csv.starts_with("key,value\nx,5\ny,2\nvalue\nx\ny\ndouble\n2\n4\n8\nvalue\n1\n2\n"),
+        csv.contains(",8\nx,5\ny,2\nvalue\n")
+            && csv.contains("x\ny\ndouble\n2\n4\n8\nvalue\n1\n2\n"),
         "{csv}"
     );
 
     let (table, _) = after_inserts("table");
-    assert!(table.starts_with("key  value\nx        5\ny        2\nvalue\nx\ny\n"), "{table}");
+    assert!(
+        table.starts_with("key   value\nnull      8\nx         5\ny         2\nvalue\n"),
+        "{table}"
+    );
 }
 
 /// Ctrl-C ends a query that would run for a minute, on the threads of the shards too: the process
@@ -203,22 +205,21 @@ fn an_interrupt_stops_the_query_on_the_shards() {
 
 /// A claim whose lambda raises does not look like an empty queue.
 #[test]
-fn a_claim_says_what_it_has_skipped() {
+fn a_claim_that_raises_fails_or_says_what_it_has_skipped() {
     let jobs = "create jobs\nuse jobs\ninsert {\"_id\": \"a\", \"state\": 1}\n";
     for claim in [
-        "find_and_delete lambda d: d['stat'] == 1",
-        "find_and_update 'lambda d: True' {} sort 'lambda d: d[\"stat\"]'",
+        "find_and_delete lambda d: not d['stat']",
+        "find_and_update 'lambda d: True' {} sort 'lambda d: d[\"state\"] / 0'",
     ] {
-        let answer = &run(&["-o", "json"], format!("{jobs}{claim}")).objects()[3];
+        let ran = run(&[], format!("{jobs}{claim}"));
+        assert!(ran.code == 1 && ran.err.contains("on document 'a'"), "{claim}: {}", ran.err);
+        let ran = run(&["--skip-errors", "-o", "json"], format!("{jobs}{claim}"));
+        let answer = &ran.objects()[3];
         assert_eq!(
             (&answer["document"], &answer["skipped"]),
             (&Value::Null, &json!(1)),
             "{answer}"
         );
-        let ran = run(&[], format!("{jobs}{claim}"));
-        let is_told =
-            ran.err.contains("skipped 1 document") && ran.err.contains("there is 'state'");
-        assert!(ran.code == 0 && is_told, "{claim}: {}", ran.err);
     }
     let empty = run(&["-o", "json"], format!("{jobs}find_and_delete lambda d: d['state'] == 2"));
     assert_eq!(empty.objects()[3]["skipped"], 0);

@@ -101,7 +101,8 @@ pub(super) async fn update_many(
 ) -> Result<v1::UpdateDocumentsResponse> {
     let edit = Edit::Update(patch("patch", &request.patch, request.patch_lambda, false)?);
     let query = matching(Some(request.filter), None, &request.parameters)?;
-    let done = documents.write_all(query, WriteSpec::new(edit)).await?;
+    let done =
+        documents.skip_errors(request.skip_errors).write_all(query, WriteSpec::new(edit)).await?;
     let skipped = Some(from_skipped(&done.skipped));
     Ok(v1::UpdateDocumentsResponse { matched: done.matched, modified: done.changed, skipped })
 }
@@ -111,7 +112,10 @@ pub(super) async fn delete_many(
     request: v1::DeleteDocumentsRequest,
 ) -> Result<v1::DeleteDocumentsResponse> {
     let query = matching(Some(request.filter), None, &request.parameters)?;
-    let done = documents.write_all(query, WriteSpec::new(Edit::Delete)).await?;
+    let done = documents
+        .skip_errors(request.skip_errors)
+        .write_all(query, WriteSpec::new(Edit::Delete))
+        .await?;
     let skipped = Some(from_skipped(&done.skipped));
     Ok(v1::DeleteDocumentsResponse { matched: done.matched, deleted: done.changed, skipped })
 }

@@ -3,10 +3,9 @@
 //! A condition is a read of its transaction, so it still holds at the commit. The lambda for one
 //! document runs on this node: as a query it would conflict with every document that it matches.
 //!
-//! Invariant: a document on which the lambda raises never makes a condition hold. It is not the
-//! required one, and it is not absent, unless another part of the lambda excludes it.
+//! Invariant: a lambda that raises never makes a condition hold, also not one with `absent`.
 
-use psdb::internal::query::{Arguments, BoundPrograms, EvalError, Program, Programs, Purpose};
+use psdb::internal::query::{Arguments, BoundPrograms, Program, Programs, Purpose};
 use psdb::proto::v1;
 use psdb::query::Lambda;
 use psdb::{Client, Document, DocumentId, Error, Outcome, Result};
@@ -33,11 +32,7 @@ pub(super) async fn breach(client: &Client, condition: &v1::Condition) -> Result
     };
     Ok(match (found, condition.absent) {
         (Found::Document(id), true) => Some(format!("there is such a document, '{id}'")),
-        (Found::Undecided(raised), true) => Some(format!(
-            "{raised}, which may be such a document; correct it, or let the lambda decide, as \
-             d.get('name') does for a missing field"
-        )),
-        (Found::Nothing(why) | Found::Undecided(why), false) => Some(why),
+        (Found::Nothing(why), false) | (Found::Undecided(why), _) => Some(why),
         (Found::Document(_), false) | (Found::Nothing(_), true) => None,
     })
 }
@@ -49,7 +44,7 @@ async fn by_id(
     filter: Option<Lambda>,
 ) -> Result<Found> {
     // A mistake in the lambda is reported also when there is no document.
-    let program = filter.clone().map(|filter| compile(client, filter)).transpose()?;
+    let program = filter.map(|filter| compile(client, filter)).transpose()?;
     let created_at = condition.created_at.as_ref().map(|text| changes::time("created_at", text));
     let created_at = created_at.transpose()?;
 
@@ -65,15 +60,9 @@ async fn by_id(
         return Ok(Found::Nothing(why));
     }
 
-    let Some((filter, program)) = filter.zip(program) else { return Ok(Found::Document(id)) };
-    match matching(program, document.clone()).await? {
-        undecided @ Found::Undecided(_) if condition.absent => {
-            match matching(compile(client, filter.not_false())?, document).await? {
-                excluded @ Found::Nothing(_) => Ok(excluded),
-                _ => Ok(undecided),
-            }
-        }
-        found => Ok(found),
+    match program {
+        Some(program) => matching(program, document).await,
+        None => Ok(Found::Document(id)),
     }
 }
 
@@ -86,24 +75,12 @@ async fn by_filter(
         let reason = "a condition without an id needs a filter, and has no version or time".into();
         return Err(Error::InvalidRequest { reason });
     };
-    let wanted = if condition.absent { filter.clone().not_false() } else { filter.clone() };
-    let document = match client.database(&condition.database).find_one(wanted).await {
-        Ok(Some(document)) => document,
-        Ok(None) => return Ok(Found::Nothing("no document matches".into())),
-        // The column of a mistake has to be that in the caller's text.
-        Err(error @ Error::InvalidQuery { .. }) => return compile(client, filter).and(Err(error)),
-        Err(error) => return Err(error),
-    };
-
-    // The document decides the condition. Its lambda only runs again to tell why.
-    let id = document.id().clone();
-    if condition.absent
-        && let Ok(program) = compile(client, filter)
-        && let undecided @ Found::Undecided(_) = matching(program, document).await?
-    {
-        return Ok(undecided);
+    match client.database(&condition.database).find_one(filter).await {
+        Ok(Some(document)) => Ok(Found::Document(document.id().clone())),
+        Ok(None) => Ok(Found::Nothing("no document matches".into())),
+        Err(raised @ Error::LambdaRaised { .. }) => Ok(Found::Undecided(raised.to_string())),
+        Err(error) => Err(error),
     }
-    Ok(Found::Document(id))
 }
 
 /// Compiles a filter as a query does, which compares stored texts with times.
@@ -125,10 +102,9 @@ async fn matching(filter: Program, document: Document) -> Result<Found> {
     match ran.map_err(stopped)? {
         Ok(true) => Ok(Found::Document(id)),
         Ok(false) => Ok(Found::Nothing(format!("the lambda does not match document '{id}'"))),
-        Err(EvalError::Raised(raised)) => {
-            Ok(Found::Undecided(Error::LambdaRaised { id, raised: raised.to_string() }.to_string()))
-        }
-        Err(EvalError::Limit(limit)) => Err(Error::QueryLimit { limit }),
-        Err(EvalError::Cancelled) => Err(Error::Cancelled),
+        Err(error) => match error.on_document(id.as_str()) {
+            raised @ Error::LambdaRaised { .. } => Ok(Found::Undecided(raised.to_string())),
+            error => Err(error),
+        },
     }
 }

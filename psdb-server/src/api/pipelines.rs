@@ -71,7 +71,8 @@ impl Api {
         }
         spec.parameters = parameters::read(&request.parameters)?;
         let reading = reading(request.at_one_moment, request.max_age_millis)?;
-        let documents = scope.documents(&request.database).reading(reading);
+        let documents =
+            scope.documents(&request.database).reading(reading).skip_errors(request.skip_errors);
         Ok(Admitted { spec, documents, scope, needs })
     }
 }
@@ -138,7 +139,6 @@ impl StreamedResults for Encoded {
 
     fn message(&mut self, results: Vec<Bytes>, _is_last: bool) -> Self::Message {
         let skipped = Some(from_skipped(&self.0.skipped()));
-        let note = Some(self.0.notes().join("\n")).filter(|note| !note.is_empty());
-        v1::RunPipelineResponse { results, skipped, note, age_millis: millis(self.0.age()) }
+        v1::RunPipelineResponse { results, skipped, note: None, age_millis: millis(self.0.age()) }
     }
 }

@@ -105,7 +105,9 @@ pub(super) async fn count(
     documents: Documents,
     request: v1::CountDocumentsRequest,
 ) -> Result<v1::CountDocumentsResponse> {
-    let documents = documents.reading(reading(request.at_one_moment, request.max_age_millis)?);
+    let documents = documents
+        .reading(reading(request.at_one_moment, request.max_age_millis)?)
+        .skip_errors(request.skip_errors);
     // Without a filter the parameters have no meaning.
     let query = match request.filter {
         Some(filter) => matching(Some(filter), None, &request.parameters)?,
@@ -132,7 +134,9 @@ pub(super) async fn group(
         parameters: parameters::read(&request.parameters)?,
         ..GroupSpec::by(request.key)
     };
-    let documents = documents.reading(reading(request.at_one_moment, request.max_age_millis)?);
+    let documents = documents
+        .reading(reading(request.at_one_moment, request.max_age_millis)?)
+        .skip_errors(request.skip_errors);
     Ok(ResultBatches::of(Grouped { groups: documents.group(spec).await?, has_list }).into_stream())
 }
 
@@ -146,7 +150,9 @@ pub(super) async fn distinct(
         parameters: parameters::read(&request.parameters)?,
         ..GroupSpec::by(request.lambda)
     };
-    let documents = documents.reading(reading(request.at_one_moment, request.max_age_millis)?);
+    let documents = documents
+        .reading(reading(request.at_one_moment, request.max_age_millis)?)
+        .skip_errors(request.skip_errors);
     Ok(ResultBatches::of(Keys(documents.group(spec).await?)).into_stream())
 }
 
@@ -227,7 +233,8 @@ pub(super) fn query_of(
         strict: request.strict,
         ..matching(request.filter, request.order, &request.parameters)?
     };
-    Ok((documents.reading(reading(request.at_one_moment, request.max_age_millis)?), query))
+    let documents = documents.reading(reading(request.at_one_moment, request.max_age_millis)?);
+    Ok((documents.skip_errors(request.skip_errors), query))
 }
 
 /// An age in whole milliseconds, rounded up.

@@ -225,6 +225,7 @@ async fn slow_messages_do_not_delay_others_and_too_many_are_refused() {
 
     // Polls of feeds have their own limit, and so has another connection.
     let poll = ShardRequest::Feed(Box::new(FeedRequest {
+        skips_errors: false,
         database: DatabaseId(1),
         feed: 0,
         stamp: Stamp::default(),

@@ -34,7 +34,16 @@ test("the link of each bar finds as many documents as the bar counts", () =>
     );
     const time = "datetime.fromisoformat(d.t)";
     const groups = [
-      ...["d.a", "d.b", "d.t", 'd.get("none")', "(d.a, d.b)", "d.b * 4", "lambda x: (x.a,) # one"],
+      ...[
+        "d.a",
+        "d.b",
+        "d.t",
+        'd.get("none")',
+        "d.none",
+        "(d.a, d.b)",
+        "d.b * 4",
+        "lambda x: (x.a,) # one",
+      ],
       ...[time, `${time}.date()`, `{"k": [(${time}, 1)]}`, `${time} - ${time}.replace(day=9)`],
     ];
     const lists = ["d.tags", "d.tags or []", "[(d.a, 1)]", `[${time}]`, "(d.b * 4,)"];
@@ -47,7 +56,7 @@ test("the link of each bar finds as many documents as the bar counts", () =>
           document.querySelector(".chart")?.remove();
           location.hash = hash;
         },
-        `#/db/${database.name}/chart?${address({ group, each })}`,
+        `#/db/${database.name}/chart?${address({ group, each, skip_errors: "1" })}`,
       );
       await page.locator(".chart").waitFor();
       const bars = await page
@@ -56,7 +65,7 @@ test("the link of each bar finds as many documents as the bar counts", () =>
       for (const [link, count] of bars) {
         const filter = `lambda d: ${address(link.split("?")[1]).get("filter")}`;
         const answer = JSON.parse(await database.send("POST", "/count", { filter }));
-        assert.deepEqual([answer.count, answer.skipped.count], [count, 0], filter);
+        assert.equal(answer.count, count, filter);
       }
     }
   }));
@@ -83,9 +92,11 @@ test("a pipeline is built of steps, has errors at their step, and is in the addr
     await field("Key").fill('d["released"]');
     await enter("Of", 'd["minuts"]');
     await sees("has the field 'minuts'");
+    await enter("Of", 'd["title"]');
+    await role("link", "Skip errors").click();
     await sees(/Skipped \d+ documents/);
 
-    await page.goto(page.url().slice(0, -9));
+    await page.goto(page.url().replace(/.{9}&skip_errors=1$/, ""));
     await sees("The address has no valid pipeline");
   }));
 

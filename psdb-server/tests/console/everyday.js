@@ -77,7 +77,7 @@ export function everydayTests(server) {
       );
     }));
 
-  test("a lambda has completion, errors at their column, and a note on skipped documents", () =>
+  test("a lambda has completion, errors at their column, and can skip errors", () =>
     withPage(async ({ page, open, role, field, sees, press, enter }) => {
       await open(server, `db/${(await createDatabase(server)).name}`);
       await sees("Alien");
@@ -87,6 +87,9 @@ export function everydayTests(server) {
       await page.keyboard.type(">150\n");
       assert.equal(await field("Filter").inputValue(), 'd["minutes"]>150');
       await sees("1–6");
+      await enter("Filter", 'd["minutes"] != 90');
+      await sees('write d.get("minutes")');
+      await role("link", "Skip errors").click();
       await sees("Skipped 2 documents");
 
       for (const lambda of ['"😀😀" == year', 'lambda x: "😀" < x.title and year']) {

@@ -202,7 +202,8 @@ async fn an_answer_quotes_no_whole_document() {
 
     let delete = v1::DeleteDocumentsRequest {
         database: "items".into(),
-        filter: "lambda d: d[d['text']] == 1".into(),
+        filter: "lambda d: {'n': 1}[d['text']] == 1".into(),
+        skip_errors: true,
         request_id: None,
         ..Default::default()
     };

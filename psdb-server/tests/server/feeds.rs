@@ -187,12 +187,13 @@ async fn each_start_and_filter_has_its_events() {
     }
 
     // The filter raises on this document.
-    let strict = v1::WatchRequest { strict: true, ..filtered };
-    let (strict, _) = node.watch(node.by(READER, strict)).await;
-    node.insert(json!({"_id": "b"})).await;
-    assert_eq!(reason_of(&strict.end().await).as_deref(), Some("LAMBDA_RAISED"));
+    let skipping = v1::WatchRequest { skip_errors: true, ..filtered.clone() };
+    let (mut skipping, _) = node.watch(node.by(READER, skipping)).await;
+    let (failing, _) = node.watch(node.by(READER, filtered)).await;
+    node.insert(json!({"_id": "b", "n": "text"})).await;
+    assert_eq!(reason_of(&failing.end().await).as_deref(), Some("LAMBDA_RAISED"));
     let skipped = loop {
-        let batches = live.message().await.expect("it continues").batches;
+        let batches = skipping.message().await.expect("it continues").batches;
         if let Some(skipped) = batches.into_iter().find_map(|batch| batch.skipped) {
             break skipped;
         }

@@ -216,7 +216,7 @@ async fn each_step_and_each_aggregate_has_its_meaning() {
         (vec![Step::Limit(0)], json!([])),
         (
             vec![group(vec![field("n", "d.n")], count)],
-            json!([{"n": 1, "it": 2}, {"n": 7, "it": 1}]),
+            json!([{"n": null, "it": 1}, {"n": 1, "it": 2}, {"n": 7, "it": 1}]),
         ),
     ] {
         let results = node.run(of_films(steps.clone())).await.expect("it is valid");
@@ -255,21 +255,15 @@ async fn each_step_and_each_aggregate_has_its_meaning() {
 }
 
 #[tokio::test]
-async fn the_last_message_has_the_notes() {
-    let node = Node::start(&[]).await;
-    let request = of_films([Step::Select(of("d.get('m')"))]);
-    let note = node.answer(request.clone()).await.expect("it is valid").1.note.expect("a note");
-    assert!(note.ends_with("has the field 'm'"), "{note}");
-    let strict = node.run(v1::RunPipelineRequest { strict: true, ..request }).await;
-    assert!(strict.expect_err("it is strict").message().ends_with(&note));
-}
-
-#[tokio::test]
 async fn options_are_those_of_queries() {
     let node = Node::start(&[]).await;
     let request = v1::RunPipelineRequest {
         parameters: [("factor".to_owned(), "10".into())].into(),
-        ..of_films([Step::Join(join("people")), Step::Select(of("d.n * factor + len(d.tags)"))])
+        skip_errors: true,
+        ..of_films([
+            Step::Join(join("people")),
+            Step::Select(of("d.n * factor + len(d.get('tags', 0))")),
+        ])
     };
     for (at_one_moment, max_age_millis) in [(false, 0), (true, 0), (false, 600_000)] {
         let request = v1::RunPipelineRequest { at_one_moment, max_age_millis, ..request.clone() };
@@ -277,12 +271,12 @@ async fn options_are_those_of_queries() {
         assert_eq!(results, json!([12, 11]));
         let skipped = last.skipped.expect("each message has it");
         assert_eq!((skipped.count, skipped.first_id.as_str()), (1, "c"));
-        assert_eq!(skipped.first_error, "KeyError: 'tags' in step 2 (select)");
+        assert!(skipped.first_error.ends_with("in step 2 (select)"), "{skipped:?}");
         assert!(last.age_millis <= max_age_millis, "{}", last.age_millis);
     }
 
-    let strict = v1::RunPipelineRequest { strict: true, ..request.clone() };
-    let refused = node.run(strict).await.expect_err("one raises");
+    let failing = v1::RunPipelineRequest { skip_errors: false, ..request.clone() };
+    let refused = node.run(failing).await.expect_err("one raises");
     assert_eq!(reason_of(&refused).as_deref(), Some("LAMBDA_RAISED"), "{refused:?}");
     let both = v1::RunPipelineRequest { at_one_moment: true, max_age_millis: 1, ..request };
     assert_eq!(wrong_field(&node.run(both).await.expect_err("both")), "max_age_millis");

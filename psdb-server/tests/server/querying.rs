@@ -49,7 +49,7 @@ fn query(filter: &str) -> v1::QueryDocumentsRequest {
     }
 }
 
-/// A query returns the selected values and counts skipped documents. A strict query fails on them.
+/// A query returns the selected values. A strict query fails on a missing field, or skips it.
 #[tokio::test]
 async fn a_query_selects_and_is_strict() {
     let (_cluster, mut api) = items().await;
@@ -62,10 +62,13 @@ async fn a_query_selects_and_is_strict() {
     let values = messages.iter().flat_map(|message| &message.values);
     assert_eq!(texts(values), ["{\"n\": 56}", "{\"n\": 58}"]);
     assert!(messages.iter().all(|message| message.documents.is_empty()));
+
+    let strict = v1::QueryDocumentsRequest { strict: true, ..select };
+    let skipping = v1::QueryDocumentsRequest { skip_errors: true, ..strict.clone() };
+    let messages = all(api.query_documents(skipping).await).await.expect("it answers");
     let skipped = messages.last().and_then(|message| message.skipped.clone()).expect("a count");
     assert_eq!((skipped.count, skipped.first_id.as_str()), (1, "bare"));
 
-    let strict = v1::QueryDocumentsRequest { strict: true, ..select };
     let status = all(api.query_documents(strict).await).await.expect_err("one document raises");
     assert_eq!(reason_of(&status).as_deref(), Some("LAMBDA_RAISED"), "{status:?}");
     assert!(status.message().contains("'bare'"), "{status:?}");
@@ -254,6 +257,8 @@ async fn groups_have_several_aggregates() {
         ],
         parameters: [("factor".to_owned(), "2".into())].into(),
         at_one_moment: true,
+        filter: Some("lambda d: 'k' in d".into()),
+        skip_errors: true,
         ..Default::default()
     };
     let messages = all(api.group_documents(request.clone()).await).await.expect("it answers");

@@ -498,6 +498,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         ShardRequest::Commit(CommitRequest { request: request_id(), database, content: None, work })
     };
     let poll = FeedRequest {
+        skips_errors: false,
         database,
         feed: 0,
         stamp: Stamp::default(),

@@ -17,7 +17,7 @@ fn pipeline(steps: &str) -> Pipeline {
 }
 
 fn field(name: &str) -> Lambda {
-    format!("lambda d: d.get(\"{name}\")").into()
+    Lambda::from(format!("lambda d: d.get(\"{name}\")")).for_path()
 }
 
 fn names(group: &str) -> String {
@@ -35,7 +35,10 @@ fn each_step_is_that_of_rust() {
         ("where lambda d: d['a'] in (1, 2)", Step::Filter("lambda d: d['a'] in (1, 2)".into())),
         ("select 'lambda d: 1'", Step::Select("lambda d: 1".into())),
         ("select 'Major Genre'", Step::Select(field("Major Genre"))),
-        ("select a.b", Step::Select(r#"lambda d: (d.get("a") or {}).get("b")"#.into())),
+        (
+            "select a.b",
+            Step::Select(Lambda::from(r#"lambda d: (d.get("a") or {}).get("b")"#).for_path()),
+        ),
         ("set '\"a.b\"' c", Step::Set { name: "a.b".into(), value: field("c") }),
         ("unnest a", Step::Unnest { list: field("a"), name: None }),
         ("unnest a as b", Step::Unnest { list: field("a"), name: Some("b".into()) }),

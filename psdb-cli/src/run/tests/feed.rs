@@ -114,16 +114,16 @@ async fn a_snapshot_is_whole_and_a_live_query_continues_without_one() {
 }
 
 #[tokio::test]
-async fn a_lambda_that_raises_is_a_note_or_with_strict_an_error() {
+async fn a_lambda_that_raises_is_an_error_or_with_skip_errors_a_note() {
     let (stage, token) = recorded().await;
     answer(&stage, "delete_doc b\ndelete_doc a", 0).await;
-    let watch = format!("watch \"lambda d: d['x']\" after {token} limit 1");
-    let ran = stage.run_as("simple", &watch).await;
+    let watch = format!("watch \"lambda d: 1 / d.get('x', 0)\" after {token} limit 1");
+    let ran = stage.run_as("simple", format!("set skip_errors on\n{watch}")).await;
     assert!(ran.out.ends_with("  delete  a v1  {\"x\": 1}\n"), "{}", ran.out);
     assert_eq!(ran.err.matches("skipped 1 document ").count(), 1, "{}", ran.err);
 
-    let ran = stage.run_as("simple", watch + " strict").await;
-    assert!(ran.exit != 0 && ran.out.is_empty() && ran.err.contains("KeyError"), "{}", ran.err);
+    let ran = stage.run_as("simple", watch).await;
+    assert!(ran.exit != 0 && ran.out.is_empty() && ran.err.contains("ZeroDivision"), "{}", ran.err);
 }
 
 #[tokio::test]

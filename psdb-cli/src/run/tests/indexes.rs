@@ -24,6 +24,7 @@ async fn building(done: &[u64]) -> Stage {
             entries,
             documents_done,
             documents: 7,
+            unindexed: 0,
         };
         Some(Ok(ShardResponse::Indexes(vec![status])))
     });

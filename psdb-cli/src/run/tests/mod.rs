@@ -56,6 +56,7 @@ async fn a_question_counts_with_the_values_of_the_lambda() {
         let output = Output::new(&settings, Box::new(std::io::sink()), Box::new(std::io::sink()));
         let connection = ShellConnection::of_client(stage.client.clone());
         let runner = Runner::new(connection, output, settings.database.clone(), true)
+            .skipping_errors(settings.skip_errors)
             .with_parameters(settings.parameters.clone());
 
         let command =
@@ -268,18 +269,20 @@ async fn a_line_that_is_not_utf_8_is_refused() {
 #[tokio::test]
 async fn skipped_documents_are_reported() {
     let stage = Stage::films().await;
-    let count = "count lambda d: d['x']";
-    let simple = stage.run_as("simple", count).await;
-    let note =
-        "note: skipped 1 document on which the lambda raised; the first is 'b': KeyError: 'x'\n";
-    assert_eq!((simple.out.as_str(), simple.err.as_str()), ("1\n", note));
+    let count = "count lambda d: 1 / d.get('x', 0)";
+    let failed = stage.run_as("simple", count).await;
+    assert!(failed.exit == 1 && failed.err.contains("--skip-errors"), "{}", failed.err);
 
-    let json = stage.run_as("json", format!("query lambda d: d['x'] > 1\n{count}\ncount")).await;
-    let lines: Vec<&str> = json.out.lines().collect();
-    let skipped = r#""skipped":1,"first_error":{"id":"b","message":"KeyError: 'x'"}}"#;
-    assert!(lines[0].ends_with(skipped) && lines[1].ends_with(skipped), "{}", json.out);
-    assert_eq!((lines[2], json.err.as_str()), (r#"{"ok":true,"command":"count","count":2}"#, ""));
-    assert_eq!(stage.run(&["-d", "films", "-o", "simple", "-q"], count).await.err, "");
+    let run =
+        async |format| stage.run(&["-d", "films", "--skip-errors", "-o", format], count).await;
+    let simple = run("simple").await;
+    let note = "note: skipped 1 document on which the lambda raised; the first is 'b': ZeroDiv";
+    assert!(simple.out == "1\n" && simple.err.starts_with(note), "{}", simple.err);
+
+    let json = run("json").await;
+    let skipped = r#""count":1,"skipped":1,"first_error":{"id":"b","message":"ZeroDivisionError"#;
+    assert!(json.out.contains(skipped) && json.err.is_empty(), "{}", json.out);
+    assert_eq!(stage.run(&["-d", "films", "--skip-errors", "-q"], count).await.err, "");
 }
 
 /// Other suggestions would cost a script a query for each empty result.
@@ -288,12 +291,12 @@ async fn a_script_is_told_a_similar_field_only_after_an_exception() {
     let stage = Stage::films().await;
     stage.run_as("simple", r#"insert {"title": "Ran"}"#).await;
     for (format, script, is_told) in [
-        ("ndjson", "query lambda d: d['titel']", true),
+        ("ndjson", "query lambda d: not d['titel']", true),
         ("simple", "query 'lambda d: d[\"titel\"]' strict", true),
         ("simple", "update a lambda d: {'name': d['titel']}", true),
         ("simple", "query lambda d: d.get('titel')", false),
         ("simple", "query lambda d: d['unlike']", false),
-        ("json", "query lambda d: d['titel']", false),
+        ("json", "query lambda d: not d['titel']", false),
     ] {
         let err = stage.run_as(format, script).await.err;
         assert!(!is_told || err.ends_with("'titel'; there is 'title'\n"), "{err}");
@@ -323,10 +326,10 @@ async fn groups_have_the_names_of_their_aggregates() {
     let key = "group 'lambda d: d[\"_id\"]'";
     let script =
         format!("{key} sort count limit 1\n{key} count sum 'lambda d: d[\"x\"]' sort key desc");
-    let simple = "\"a\": 1\n\"b\": count 1, sum null\n\"a\": count 1, sum 1\n";
+    let simple = "\"a\": 1\n\"b\": count 1, sum 0\n\"a\": count 1, sum 1\n";
     assert_eq!(stage.run_as("simple", &script).await.out, simple);
     let ndjson = r#"{"key": "a", "value": 1}
-{"key": "b", "count": 1, "sum": null}
+{"key": "b", "count": 1, "sum": 0}
 {"key": "a", "count": 1, "sum": 1}
 "#;
     assert_eq!(stage.run_as("ndjson", &script).await.out, ndjson);

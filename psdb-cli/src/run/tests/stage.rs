@@ -186,7 +186,8 @@ pub(super) async fn run_on(
 ) -> Ran {
     let (out, err) = (Captured::default(), Captured::default());
     let output = Output::new(settings, Box::new(out.clone()), Box::new(err.clone()));
-    let mut runner = Runner::new(connection, output, settings.database.clone(), true);
+    let runner = Runner::new(connection, output, settings.database.clone(), true);
+    let mut runner = runner.skipping_errors(settings.skip_errors);
     let source = Box::new(Cursor::new(script.as_ref().to_vec()));
     let exit = Box::pin(script::run(&mut runner, source, None, settings.keep_going)).await;
     Ran { exit: exit.0, out: without_times(out.text()), err: err.text() }

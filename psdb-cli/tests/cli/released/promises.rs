@@ -12,7 +12,7 @@
 //!
 //! For a new release, copy the last file, add the new commands to its calls, and let the released
 //! program write the lines: `PSDB_RECORD=PROGRAM,FILE cargo test -p PACKAGE released`. The file is
-//! not written again afterwards.
+//! not written again afterwards. It only loses lines that the changelog takes back.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

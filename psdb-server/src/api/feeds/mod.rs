@@ -204,6 +204,7 @@ impl Api {
 /// The feed of a request, without its start.
 fn filtered(client: &Client, request: &v1::WatchRequest) -> psdb::Result<Watch> {
     let database = client.database(&request.database);
+    let database = if request.skip_errors { database.skip_errors() } else { database };
     let text = request.filter.as_deref().unwrap_or(ALL_DOCUMENTS);
     let filter = parameters::bound(text, &request.parameters)?;
     let watch = if request.live {

@@ -83,7 +83,7 @@ pub(super) async fn begin(
     Ok(permit.guard(needs, stream_of(sent, work)))
 }
 
-/// Runs a query only to count the documents that it skips.
+/// Runs a query only to count the documents that it skips, or to fail before the file begins.
 async fn skipped_by(
     documents: &Documents,
     query: &QuerySpec,

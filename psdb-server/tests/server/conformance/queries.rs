@@ -79,17 +79,19 @@ pub(super) async fn filter_sort_and_count(client: &Client) {
     assert_eq!(one.map(|d| d.id().as_str().to_owned()).as_deref(), Some("p01"));
 }
 
-/// Documents on which a lambda raises an exception are counted as skipped, and the first one is
-/// reported.
+/// A document on which a lambda raises ends a query, or is counted if that skips errors.
 pub(super) async fn count_what_they_skip(client: &Client) {
     let database = client.create_database("mixed").await.expect("the database is created");
-    let documents = [json!({"_id": "a", "n": 1}), json!({"_id": "b"}), json!({"_id": "c"})];
+    let documents =
+        [json!({"_id": "a", "n": 1}), json!({"_id": "b", "n": "2"}), json!({"_id": "c"})];
     database.insert_many(documents).await.expect("it answers");
-    let counted = database.count("lambda d: d['n'] > 0").await.expect("it counts");
-    assert_eq!((counted.count, counted.skipped.count), (1, 2));
+    let failed = database.count("lambda d: d['n'] > 0").await.expect_err("one raises");
+    assert!(matches!(failed, psdb::Error::LambdaRaised { .. }), "{failed}");
+    let counted = database.skip_errors().count("lambda d: d['n'] > 0").await.expect("it counts");
+    assert_eq!((counted.count, counted.skipped.count), (1, 1));
     let (id, raised) = counted.skipped.first.expect("it names the first");
     assert_eq!(id.as_str(), "b");
-    assert!(raised.contains("KeyError"), "{raised}");
+    assert!(raised.contains("TypeError"), "{raised}");
 }
 
 /// Documents are grouped, updated and deleted by lambdas, and selected values are returned.

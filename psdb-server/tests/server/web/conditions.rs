@@ -17,11 +17,11 @@ fn cases() -> Vec<([&'static str; 2], Value, bool)> {
         (open, json!({"room": 1, "cancelled": true}), true),
         (open, json!({"room": 1}), false),
         (open, json!({"room": 2}), true),
-        (open, json!({"cancelled": false}), false),
+        (open, json!({"cancelled": false}), true),
         (open, json!({"cancelled": true}), true),
-        (open, json!({}), false),
+        (open, json!({}), true),
         (early, json!({"room": "one", "guest": "Ada"}), false),
-        (early, json!({"room": null, "guest": 7}), false),
+        (early, json!({"room": null, "guest": 7}), true),
         (early, json!({"room": [1], "guest": ["Ada"]}), false),
         (early, json!({"room": "one", "guest": "Bob"}), true),
         (early, json!({"room": 5, "guest": 7}), true),
@@ -30,10 +30,11 @@ fn cases() -> Vec<([&'static str; 2], Value, bool)> {
         (tagged, json!({"room": [1], "guest": []}), false),
         (tagged, json!({"room": [2]}), true),
         (nested, json!({"room": 2}), true),
-        (nested, json!({"room": 3}), false),
+        (nested, json!({"room": 3}), true),
+        (nested, json!({"room": 3, "b": 1}), false),
         (nested, json!({"room": 3, "cancelled": true}), true),
         (timed, json!({"room": 1, "ends": "2001-01-01T00:00:00Z"}), true),
-        (timed, json!({"room": 1, "ends": "2999-01-01T00:00:00Z"}), false),
+        (timed, json!({"room": 1, "begins": 7, "ends": "2999-01-01T00:00:00Z"}), false),
     ]
 }
 
@@ -87,7 +88,7 @@ async fn absent_uses_an_index_and_says_what_has_raised() {
         assert_eq!(require(&web, &absent(free)).await.end(), "200", "{free}");
     }
     let taken = require(&web, &absent("lambda d: d.room == 1 and not d['cancelled'] # open")).await;
-    assert!(taken.body.contains("KeyError: 'cancelled' on document 'x'"), "{taken:?}");
+    assert!(taken.body.contains("'x' the lambda raised KeyError: 'cancelled'"), "{taken:?}");
     let wrong = require(&web, &absent("lambda d:   nobody")).await;
     assert_eq!(wrong.last()["error"]["column"], 13, "{wrong:?}");
 }

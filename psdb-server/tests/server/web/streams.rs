@@ -43,7 +43,9 @@ async fn an_export_says_how_many_documents_it_has_skipped() {
     let (web, _node) = start(&[]).await;
     let lines: Vec<_> = (0..40).map(|n| format!(r#"{{"n":{n},"t":"{n:60000}"}}"#)).collect();
     web.send("POST DB/import", &[LINES], lines.join("\n")).await;
-    let query = |select| format!(r#""query": {{"filter": "lambda d: 1 / (d.n % 20)"{select}}}"#);
+    let query = |select| {
+        format!(r#""query": {{"filter": "lambda d: 1 / (d.n % 20)", "skip_errors": true{select}}}"#)
+    };
 
     let short = format!("{{{}}}", query(r#", "select": "lambda d: d.n""#));
     for body in [short, format!(r#"{{{}, "skipped_first": true}}"#, query(""))] {
