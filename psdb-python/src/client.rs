@@ -24,6 +24,7 @@ pub(crate) struct Client {
     timeout: Option<Duration>,
     key: Option<IdempotencyKey>,
     reading: Reading,
+    skips_errors: bool,
 }
 
 #[pymethods]
@@ -54,6 +55,10 @@ impl Client {
     /// This client for the reads that prepare a write: without its key, and never stale.
     fn for_preview(&self) -> Client {
         Client { reading: Reading::Latest, ..self.unkeyed() }
+    }
+
+    fn skip_errors(&self) -> Client {
+        Client { skips_errors: true, ..self.clone() }
     }
 
     fn at_one_moment(&self) -> Client {
@@ -97,7 +102,8 @@ impl Client {
 
 impl Client {
     pub(crate) fn new(connection: Arc<Connection>) -> Client {
-        Client { connection, scope: None, timeout: None, key: None, reading: Reading::Latest }
+        let reading = Reading::Latest;
+        Client { connection, scope: None, timeout: None, key: None, reading, skips_errors: false }
     }
 
     /// This client without its idempotency key.
@@ -154,16 +160,16 @@ impl Client {
     }
 
     fn without_key(&self, py: Python<'_>) -> PyResult<(Process, psdb::Client)> {
-        let with_timeout = |client: &psdb::Client| match self.timeout {
-            Some(timeout) => client.with_timeout(timeout),
-            None => client.clone(),
+        let with_options = |client: &psdb::Client| {
+            let client = self.timeout.map_or_else(|| client.clone(), |it| client.with_timeout(it));
+            if self.skips_errors { client.skip_errors() } else { client }
         };
         if let Some(scope) = &self.scope {
             let (process, client) = scope.get(py, "this transaction or snapshot")?;
             self.check_open(py)?;
-            return Ok((process, with_timeout(client)));
+            return Ok((process, with_options(client)));
         }
         let (process, opened) = self.opened(py)?;
-        Ok((process, with_timeout(&opened.client)))
+        Ok((process, with_options(&opened.client)))
     }
 }

@@ -254,6 +254,7 @@ fn index(index: &IndexInfo, kind: Option<SearchKind>, full: Option<&psdb::Error>
         "dimensions": dimensions,
         "ready": is_ready,
         "entries": index.entries,
+        "unindexed": index.unindexed,
         "waits_for_space": full.filter(|_| !is_ready).map(ToString::to_string),
     }))
 }

@@ -75,7 +75,9 @@ pub(crate) fn search_function<'py>(
     let document = document.map_err(|error| invalid_value(py, error.to_string()))?;
     match py.detach(|| program.evaluate(&document)) {
         Ok(value) => Reply::Value(value).into_python(py),
-        Err(EvalError::Raised(error)) => Err(invalid_value(py, error.message)),
+        Err(EvalError::Raised(error) | EvalError::Unknown(error)) => {
+            Err(invalid_value(py, error.message))
+        }
         Err(EvalError::Limit(reason)) => Err(refused(reason)).or_raise(py),
         Err(EvalError::Cancelled) => Err(psdb::Error::Cancelled).or_raise(py),
     }

@@ -114,11 +114,17 @@ pub(crate) fn renamed_text(text: &str, name: &str, to: &str) -> String {
     Lambda::renamed_text(text, name, to)
 }
 
-/// A text with the attribute `has_defaults` reads fields that its model allows to be missing.
+/// A text with the attribute `is_path` stands for a path, or else for a lambda of a model.
 fn unbound(text: &Bound<'_, PyString>) -> PyResult<Lambda> {
-    let has_defaults = !text.is_exact_instance_of::<PyString>() && text.hasattr("has_defaults")?;
-    let text = lambda(text.extract::<String>()?);
-    Ok(if has_defaults { text.with_defaults() } else { text })
+    let plain = lambda(text.extract::<String>()?);
+    if text.is_exact_instance_of::<PyString>() {
+        return Ok(plain);
+    }
+    Ok(match text.getattr_opt("is_path")? {
+        Some(is_path) if is_path.is_truthy()? => plain.for_path(),
+        Some(_) => plain.of_model(),
+        None => plain,
+    })
 }
 
 fn edit(kind: &str, fields: Option<Json>, lambda: Option<String>) -> Result<Edit> {

@@ -24,6 +24,7 @@ _MODELS = """
     {decorator}
     class Cash({base}):
         amount: int
+        has_fields: ClassVar[bool] = True
 
     {decorator}
     class Card({base}):
@@ -61,7 +62,10 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from math import floor, sqrt as root
 from types import SimpleNamespace
+from typing import ClassVar
 from uuid import UUID
+
+__query__ = True
 
 class Color(enum.Enum):
     RED = "r"
@@ -130,7 +134,7 @@ FORMS = {
     | @at ~ $naive or @year > $int | @owner ~ $uuid | @owner in $uuids | @color == $color
     | @color is not $color | @color in $colors | @size ~ $pair | @size in $pairs
     | (@year, @title) ~ ($int, $str) | (@at, @year) ~ ($time, $int) | @rating < $infinity
-    | $nothing is None or @year < $nothing.value | @year > $int or @year < $nothing.value
+    | $nothing is None or @year < $nothing.value | @year > $int or $small.value > @year
     | $flag and <test> | (<test> if $flag else <test>) | @title in $ranks
     | isinstance(@minutes, (int, float)) | $tag in @labels""".split("|"),
 }
@@ -287,6 +291,11 @@ class Source:
                 f"def g(f{self.defaults}):\n        'Why.'\n        return {body}\n    return [g]",
             ]
         )
+
+    def sort(self):
+        condition = self.rng.choice(["True", self.condition(0)])
+        key = self.expression(self.rng.choice(["int", "float", "str", "time"]), 0)
+        return f"return [lambda f{self.defaults}: {condition}, lambda f{self.defaults}: {key}]"
 
     def patch(self):
         body = self.filled(self.rng.choice(PATCHES), 0)

@@ -37,11 +37,11 @@ def test_a_path_through_null_is_null(films):
     assert groups.to_list() == [{"zip": None, "n": 2}, {"zip": 7, "n": 1}]
 
 
-def test_a_pipeline_warns_of_a_field_that_nothing_has(films):
-    with pytest.warns(psdb.FieldWarning, match="has the field 'yaer'"):
-        assert films.pipeline().group(n=aggregates.sum("yaer")).to_list() == [{"n": 0}]
+def test_a_sum_of_a_field_that_nothing_has_fails(films):
     with pytest.raises(psdb.InvalidArgument, match="has the field 'yaer'"):
-        films.pipeline(strict=True).group(n=aggregates.sum("yaer")).to_list()
+        films.pipeline().group(n=aggregates.sum("yaer")).to_list()
+    optional = aggregates.sum(lambda f: f.get("yaer"))
+    assert films.pipeline().group(n=optional).to_list() == [{"n": 0}]
 
 
 def test_update_many_removes_fields(films):

@@ -143,14 +143,14 @@ def test_errors_have_their_class_and_outcome_also_in_another_process(films):
 
 
 def test_skipped_documents_cause_a_warning_at_the_callers_line(films):
-    films.insert({"title": "No year"})
+    films.insert_many([{"title": "No year"}, {"_id": "odd", "year": "1979"}])
     is_old = lambda f: f["year"] + 0 < 1980
-    for ask in (lambda: len(list(films.find(is_old))), lambda: films.count(is_old)):
-        with pytest.warns(psdb.SkippedWarning, match="KeyError") as caught:
-            assert ask() == 2
+    for ask in (lambda it: len(list(it.find(is_old))), lambda it: it.count(is_old)):
+        with pytest.raises(psdb.LambdaRaised, match="on document 'odd'"):
+            ask(films)
+        with pytest.warns(psdb.SkippedWarning, match="1 document was .* TypeError") as caught:
+            assert ask(films.skip_errors()) == 2
         assert caught[0].filename == __file__
-    with pytest.raises(psdb.LambdaRaised):
-        films.find(is_old, strict=True).to_list()
 
 
 def test_pipelines(psdb_client, films):

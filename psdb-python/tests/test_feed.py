@@ -78,17 +78,17 @@ def test_a_live_query_and_its_continuation(films):
     assert take(feed, 3) == take(again, 3) == [(it, "alien") for it in ("enter", "change", "leave")]
 
 
-def test_a_filter_that_raises_warns_once_or_ends_a_strict_feed(films):
-    feed, strict = (films.watch(lambda f: 1 / f["n"] > 0, strict=it) for it in (False, True))
+def test_a_filter_that_raises_ends_a_feed_or_warns_once(films):
+    feed, plain = (it.watch(lambda f: 1 / f["n"] > 0) for it in (films.skip_errors(), films))
     films.insert_many([{"n": 0}, {"n": 0}, {"_id": "one", "n": 1}], atomic=True)
     # Here warnings are exceptions, which must not lose the event.
     with pytest.raises(psdb.SkippedWarning, match="ZeroDivisionError"):
         feed.next(30)
     assert (take(feed, 1), feed.skipped) == ([("insert", "one")], 2)
     with pytest.raises(psdb.LambdaRaised):
-        strict.next(30)
+        take(plain, 2)
     with pytest.raises(psdb.Closed, match="an error has ended"):
-        list(strict)
+        list(plain)
 
 
 def test_an_old_version_need_not_fit_the_model(films):

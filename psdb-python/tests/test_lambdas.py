@@ -317,8 +317,8 @@ def test_short_circuits(films):
     assert ids(films, lambda f: f["year"] > 0 or f["year"] < nothing.value) == "abc"
     assert ids(films, lambda f: f["year"] == (nothing.year if nothing else user.year)) == "b"
     assert ids(films, lambda f: user and f["year"] == user.year) == "b"
-    with pytest.warns(psdb.SkippedWarning, match="nothing.value raised AttributeError"):
-        assert ids(films, lambda f: f["tags"] or f["year"] < nothing.value) == "ac"
+    with pytest.raises(psdb.LambdaRaised, match="'b' .*nothing.value raised AttributeError"):
+        ids(films, lambda f: f["tags"] or f["year"] < nothing.value)
     with pytest.raises(psdb.InvalidQuery, match="nothing.value raised AttributeError"):
         ids(films, lambda f: f["year"] < nothing.value)
 
@@ -364,8 +364,8 @@ def test_the_present_time_is_that_of_python(films):
 
 @pytest.mark.parametrize("other", [datetime(2020, 1, 1), date(2020, 1, 1)])
 def test_an_aware_time_has_no_order_with_a_naive_one(films, other):
-    with pytest.warns(psdb.SkippedWarning):
-        assert ids(films, lambda f: f["at"] > other) == ""
+    with pytest.raises(psdb.LambdaRaised):
+        ids(films, lambda f: f["at"] > other)
 
 
 def test_the_times_of_psdb_are_compared_exactly(films):

@@ -590,9 +590,11 @@ def test_the_database_checks_bounds_and_a_retry_has_the_first_result(psdb_client
         assert stock.with_key("k").update("a", lambda s: {"n": s.n - 1}, returning="new").n == 0
     with pytest.raises(psdb.InvalidValue, match=r"requires len\(tags\) <= 1 on document 'b'"):
         stock.update("b", lambda s: {"tags": [*s.tags, "y"]})
-    with pytest.raises(psdb.PartlyDone, match="requires n >= 0 on document 'a'") as raised:
+    with pytest.raises(psdb.InvalidValue, match="requires n >= 0 on document 'a'"):
         stock.update_many(lambda s: True, lambda s: {"n": s.n - 1})
-    assert raised.value.details["changed"] == 1 and [it.n for it in stock] == [0, 1]
+    with pytest.warns(psdb.SkippedWarning, match="requires n >= 0 on document 'a'"):
+        assert stock.skip_errors().update_many(lambda s: True, lambda s: {"n": s.n - 1}) == 1
+    assert [it.n for it in stock] == [0, 1]
 
     stock = raw.with_model(Validated)
     with pytest.raises(psdb.InvalidArgument, match="if_version, or .* client.with_key"):
@@ -1402,10 +1404,10 @@ def test_a_lambda_does_not_take_the_characters_of_a_text_for_a_list(raw):
 
 
 def test_a_change_of_many_that_meets_such_a_text_says_how_many_it_changed(raw):
-    raw.insert_many([{"tags": "a,b"}, {"tags": ["a"]}, {"tags": ["a"]}])
+    raw.insert_many([*[{"tags": ["a"]}] * 9_999, {"_id": "last", "tags": "a,b"}])
     with pytest.raises(psdb.PartlyDone, match=r"replace\(id, get\(id\)\)") as raised:
         raw.with_model(Tagged).delete_many(lambda t: "a" in t.tags)
-    assert (raised.value.details, len(raw)) == ({"changed": 2}, 1)
+    assert raised.value.details == {"changed": 10_000 - len(raw)}
 
 
 def test_an_index_serves_a_list_that_has_a_validator(psdb_client):

@@ -249,7 +249,6 @@ class Painted:
     size: int = 1
 
 
-@pytest.mark.filterwarnings("ignore::psdb.SkippedWarning")
 @pytest.mark.parametrize(
     "condition",
     [

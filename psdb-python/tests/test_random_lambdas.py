@@ -1,8 +1,10 @@
-"""Random real lambdas have CPython's results: as filters, as patches and in pipelines.
+"""Random real lambdas have CPython's results, or fail on both sides: as filters, sorts, patches
+and pipelines.
 
-CPython runs them on the objects that a model reads, or on the dicts that were inserted. PSDB runs
-them on a database without indexes and on one with indexes, whose times are spelled in several ways.
-PSDB_LAMBDAS and PSDB_SEED choose other lambdas.
+`scripts/lambda_model.py` runs them on the objects that a model reads, or on the dicts that were
+inserted. PSDB runs them with and without indexes, on one shard and on four, on times that are
+spelled in several ways. A query that fails runs again with `skip_errors`, and has to return the
+rest. PSDB_LAMBDAS and PSDB_SEED choose other lambdas.
 """
 
 import collections
@@ -16,6 +18,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from uuid import UUID
 
+import lambda_model
 import psdb
 import pytest
 import random_lambdas
@@ -23,11 +26,10 @@ from psdb import aggregates
 
 pydantic = pytest.importorskip("pydantic")
 
-COUNT = int(os.environ.get("PSDB_LAMBDAS", 1200))
+COUNT = int(os.environ.get("PSDB_LAMBDAS", 600))
 SEED = int(os.environ.get("PSDB_SEED", 35))
 INDEXES = ["year", "rating", "title", "tags", "at", "day", "price", "color", "owner", "made.city"]
 RAISED = "raised"
-UNREADABLE = "the model could not read it"
 
 
 def converted(value, name, leaf):
@@ -62,6 +64,8 @@ def comparable(value):
 class Row:
     """A result with a further field, as the next step sees it."""
 
+    has_fields = True
+
     def __init__(self, row, **added):
         self._row, self._added = row, added
 
@@ -82,21 +86,23 @@ def at_path(value, path):
     return value
 
 
-def results(function, rows):
-    """Each row with its value, unless the function raises."""
+def results(evaluate, function, rows, raised):
+    """Each row with its value. The rows on which the function raises are added to `raised`."""
     for row in rows:
         try:
-            yield row, at_path(row, function) if isinstance(function, str) else function(row)
+            is_path = isinstance(function, str)
+            yield row, at_path(row, function) if is_path else evaluate(function, row)
         except Exception:
-            continue
+            raised.append(row)
 
 
 def rank(value):
     return (0, 0) if value is None else (1 + isinstance(value, str), value)
 
 
-def step_in_python(name, function, rows):
-    pairs = list(results(function, rows))
+def step_in_python(name, function, rows, raised):
+    evaluate = lambda_model.passes if name == "filter" else lambda_model.value
+    pairs = list(results(evaluate, function, rows, raised))
     match name:
         case "filter":
             return [row for row, value in pairs if value]
@@ -138,7 +144,7 @@ def step_in_psdb(name, function, pipeline):
 
 
 class Films:
-    """The same films in Python and in two databases."""
+    """The same films in Python and in four databases."""
 
     def __init__(self, rng, db, number, films, model):
         self.rng, self.db, self.model = rng, db, model
@@ -150,24 +156,45 @@ class Films:
 
         documents = converted(films, self.name, spelled)
         self.databases = []
-        for index in ([], INDEXES):
-            self.databases.append(db.create(f"films{number}{len(index)}", index=index, model=model))
-            db[self.databases[-1].name].insert_many(documents)
-        self.objects = list(self.databases[0]) if model else films
+        for shards, index in [(1, []), (4, []), (1, INDEXES), (4, INDEXES)]:
+            name = f"films{number}-{shards}-{len(index)}"
+            self.databases.append(db.create(name, index=index, shards=shards, model=model))
+            db[name].insert_many(documents)
+        self.objects = list(self.databases[0]) if model else lambda_model.stored(films)
+
+    def compared(self, steps, ask, databases):
+        """The result of CPython, and then that of each database."""
+        rows, raised = self.objects, []
+        for name, function in steps:
+            rows = step_in_python(name, function, rows, raised)
+        yield (RAISED, len(raised)) if raised else (), converted(rows, same, comparable)
+
+        for films in databases:
+            try:
+                yield (), converted(list(ask(films)), same, comparable)
+            except psdb.LambdaRaised:
+                with pytest.warns(psdb.SkippedWarning) as warned:
+                    found = converted(list(ask(films.skip_errors())), same, comparable)
+                yield (RAISED, int(str(warned[0].message).split()[0])), found
 
     def filter(self, _, functions, databases):
-        """The result of CPython, and then that of each database."""
-        yield [at_path(it, "_id") for it in step_in_python("filter", *functions, self.objects)]
-        for films in databases:
-            yield list(films.find(*functions, select="_id"))
+        steps = [("filter", *functions), ("select", "_id")]
+        return self.compared(steps, lambda films: films.find(*functions, select="_id"), databases)
+
+    def sort(self, source, functions, databases):
+        (filter, key), is_down = functions, source.number % 2 == 0
+        steps = [("filter", filter), ("down" if is_down else "sort", key), ("select", "_id")]
+        ask = lambda films: films.find(filter, sort=key, descending=is_down, select="_id")
+        return self.compared(steps, ask, databases)
 
     def patch(self, _, functions, databases):
         film = self.rng.choice(self.objects)
-        changes = [it for _, it in results(*functions, [film])]
+        changes = [it for _, it in results(lambda_model.patch, *functions, [film], [])]
         before = self.db[databases[0].name].get(at_path(film, "_id"))
         emptied = {name for change in changes for name, it in change.items() if it is None}
-        if self.model and emptied - {"end", "made", "minutes"}:
-            yield UNREADABLE
+        lacks_time = any(None in change.get("shown", ()) for change in changes)
+        if self.model and (lacks_time or emptied - {"end", "made", "minutes"}):
+            yield RAISED  # The model could not read it.
         else:
             yield self.fields(before | converted(*changes, self.name, same)) if changes else RAISED
         for films in databases:
@@ -175,26 +202,35 @@ class Films:
                 try:
                     films.within(tx).update(before["_id"], *functions)
                     after = self.fields(tx[films.name].get(before["_id"]))
-                except psdb.LambdaRaised:
+                except (psdb.LambdaRaised, psdb.InvalidValue):
                     after = RAISED
-                except psdb.InvalidValue:
-                    after = UNREADABLE
                 tx.abort()
             yield after
 
     def pipeline(self, source, functions, databases):
-        rows = self.objects
-        for name, function in zip(source.steps, functions, strict=True):
-            rows = step_in_python(name, function, rows)
-        yield converted(rows, same, comparable)
-        for films in databases:
+        steps = list(zip(source.steps, functions, strict=True))
+
+        def ask(films):
             pipeline = films.pipeline()
-            for name, function in zip(source.steps, functions, strict=True):
+            for name, function in steps:
                 pipeline = step_in_psdb(name, function, pipeline)
-            yield converted(pipeline.to_list(), same, comparable)
+            return pipeline
+
+        return self.compared(steps, ask, databases)
 
     def fields(self, document):
         return converted({k: v for k, v in document.items() if k[0] != "_"}, same, comparable)
+
+
+def agrees(source, answer, expected):
+    """A time without a zone raises only beside times that are within days of it, or may match."""
+    if "naive" in source.kinds and source.role != "patch":
+        return answer[0] <= expected[0] and answer[1] == expected[1]
+    return answer == expected
+
+
+def has_raised(answer):
+    return bool(answer[0]) if isinstance(answer, tuple) else answer == RAISED
 
 
 def same(value):
@@ -212,8 +248,8 @@ def imported(path, sources):
 
 def test_random_lambdas_have_the_results_of_cpython(tmp_path, psdb_client):
     rng = random.Random(SEED)
-    roles = ["filter", "patch", "filter", "pipeline"]
-    sources = [random_lambdas.Source(rng, n, n % 3 > 0, roles[n % 4]) for n in range(COUNT)]
+    roles = ["filter", "patch", "filter", "pipeline", "sort"]
+    sources = [random_lambdas.Source(rng, n, n % 3 > 0, roles[n % 5]) for n in range(COUNT)]
     module = imported(tmp_path / "written.py", sources)
 
     tidy = [random_lambdas.film(rng, number, module) for number in range(200)]
@@ -226,29 +262,37 @@ def test_random_lambdas_have_the_results_of_cpython(tmp_path, psdb_client):
     for source in sources:
         films, outcome = kinds[source.number % 3], "equal"
         # The second time, the translation is cached and the values are different.
-        for databases in (films.databases, films.databases[1:]):
+        for databases in (films.databases, films.databases[-1:]):
             given = [random_lambdas.value(rng, kind, module) for kind in source.kinds]
             functions = getattr(module, f"make_{source.number}")(given)
             answers = getattr(films, source.role)(source, functions, databases)
             expected = next(answers)
             with warnings.catch_warnings(record=True, action="always") as warned:
                 try:
-                    different = [it for it in answers if it != expected]
+                    different = [it for it in answers if not agrees(source, it, expected)]
                 except psdb.Error as error:
                     is_allowed = source.may_be_refused and isinstance(error, psdb.InvalidQuery)
                     different, outcome = [] if is_allowed else [error], "refused"
-            outcome = "warned" if warned and outcome == "equal" else outcome
+            if warned:
+                outcome = "warned"
+            elif outcome == "equal" and has_raised(expected):
+                outcome = RAISED
             wrong += [
                 f"{source.text}\n {given}\n {it!s:.300}\n {expected!s:.300}" for it in different
             ]
 
         counts[outcome] += 1
         if source.role == "filter" and outcome != "refused":
-            counts["partial"] += 0 < len(expected) < len(films.objects)
+            counts["partial"] += 0 < len(expected[1]) < len(films.objects)
             counts["indexed"] += "scan of all" not in str(databases[0].explain(*functions))
 
-    print(f"{COUNT} lambdas: {counts['equal']} equal, {counts['refused']} refused,", end=" ")
-    print(f"{counts['warned']} equal with a warning; {counts['indexed']} filters use an index")
+    print(
+        f"{COUNT} lambdas: {counts['equal']} equal, {counts[RAISED]} errors on both sides, "
+        f"{counts['refused']} refused, {counts['warned']} with a warning; "
+        f"{counts['indexed']} filters use an index"
+    )
     assert not wrong, f"{len(wrong)} wrong answers:\n" + "\n".join(sorted(set(wrong), key=len)[:12])
-    assert counts["partial"] > COUNT / 2 * 0.7
-    assert counts["indexed"] > COUNT / 2 * 0.1
+    assert not counts["warned"]
+    assert counts["equal"] > COUNT * 0.7
+    assert counts["partial"] > COUNT * 0.4 * 0.7
+    assert counts["indexed"] > COUNT * 0.4 * 0.1

@@ -208,13 +208,18 @@ def test_candidates_come_from_the_index_of_signs(notes):
     assert found.to_list() == [("owl", pytest.approx(1))]
 
 
-def test_a_vector_of_another_length_is_skipped(notes):
-    notes.insert({"_id": "owl", "v": [1, 0, 0]})
-    with pytest.warns(psdb.SkippedWarning, match="'owl'"):
-        assert ids(notes.nearest("v", [1, 0])) == ["cat", "dog", "fox"]
-    with pytest.raises(psdb.LambdaRaised):
-        notes.nearest("v", [1, 0], strict=True).to_list()
-    assert ids(notes.nearest("v", [1, 0], lambda d: len(d["v"]) == 2)) == ["cat", "dog", "fox"]
+def test_a_vector_of_another_length_than_its_index_is_missing_or_refused(psdb_client):
+    notes = psdb_client.create("notes")
+    notes.insert_many([*NOTES, {"_id": "ant", "v": [1, 0, 0]}])
+    with pytest.raises(psdb.LambdaRaised, match="'ant'"):
+        notes.nearest("v", [1, 0]).to_list()
+
+    notes.create_index("v", vector=2)
+    assert [it["unindexed"] for it in notes.indexes() if it["kind"] == "vector"] == [1]
+    for metric in ("cosine", "distance"):
+        assert ids(notes.nearest("v", [1, 0], metric=metric))[3] == "ant"
+    with pytest.raises(psdb.InvalidArgument, match="has 3 elements"):
+        notes.nearest("v", [1, 0, 0]).to_list()
 
 
 def test_a_transaction_finds_its_own_writes(psdb_client, notes):

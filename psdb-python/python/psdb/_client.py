@@ -246,6 +246,10 @@ class Client(Scope):
         """Returns this client with another time limit for each request than 30 seconds."""
         return self._with(self._client.with_timeout(timeout))
 
+    def skip_errors(self) -> Self:
+        """Returns this client, whose databases and pipelines have `Database.skip_errors`."""
+        return self._with(self._client.skip_errors())
+
     def with_key(
         self, key: Id, *, retry: bool = False, first_sent_ago: Seconds | None = None
     ) -> Self:

@@ -669,6 +669,13 @@ class Database(Generic[T]):
         """Returns this database, whose queries read a consistent snapshot of all shards."""
         return self._with(self._client.at_one_moment())
 
+    def skip_errors(self) -> Database[T]:
+        """Returns this database, whose calls leave out the documents on which a lambda raises.
+
+        A `SkippedWarning` counts them. Otherwise such a document raises `LambdaRaised`.
+        """
+        return self._with(self._client.skip_errors())
+
     # Indexes and constraints
 
     def create_index(

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Literal
 
+from ._guards import refused_by_model
 from ._manual import point_to_page
 
 
@@ -73,7 +74,7 @@ class LockHeld(FailedPrecondition):
 
 
 class LambdaRaised(FailedPrecondition):
-    """The lambda of a strict query has raised an exception on a document."""
+    """A lambda has raised an exception on a document. `skip_errors` leaves these out."""
 
 
 class FeedOff(FailedPrecondition):
@@ -144,11 +145,11 @@ class Internal(Error):
 
 
 class SkippedWarning(UserWarning):
-    """Documents were left out, because a lambda raised on them."""
+    """`skip_errors` has left out documents, because a lambda raised on them."""
 
 
 class FieldWarning(UserWarning):
-    """A query names a field that its model or its documents lack, or a join that cannot match."""
+    """A query names a field that its model lacks, or a file was read in a way that may be wrong."""
 
 
 _BY_REASON: dict[str, type[Error]] = {
@@ -191,6 +192,10 @@ def of_database(
     details: dict[str, Any],
 ) -> Error:
     """Makes the exception for an error of the native module."""
+    if reason in ("LAMBDA_RAISED", "PARTLY_DONE") and (said := refused_by_model(message)):
+        message = said
+        if reason == "LAMBDA_RAISED":
+            reason, code = InvalidValue.reason, InvalidValue.code
     error = (_BY_REASON.get(reason) or _BY_CODE.get(code, Internal))(message)
     error.reason, error.code, error.outcome = reason, code, outcome
     error.retryable, error.details = retryable, details

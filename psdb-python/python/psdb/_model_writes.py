@@ -16,16 +16,14 @@ same write. It therefore has no condition from its preview, and is refused if it
 from __future__ import annotations
 
 import functools
-import re
 import zlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from . import _model_checks as checks
 from . import _native
 from ._arguments import Change, Id, Text, indexed_names, is_lambda
-from ._conversions import refusal
 from ._errors import (
     Error,
     InvalidArgument,
@@ -35,7 +33,8 @@ from ._errors import (
     PartlyDone,
     VersionConflict,
 )
-from ._lambdas.patches import GUARD, guarded
+from ._guards import GUARD, INSERTED
+from ._lambdas.patches import guarded
 from ._model_checks import Fields, traits
 from ._names import (
     ANY_VALUE,
@@ -49,10 +48,8 @@ from ._names import (
 from ._native import path_names, path_texts, stored
 from ._runner import Steps
 from ._values import OWN_FIELDS
-from ._warnings import check_read, unread
 
 Query = tuple[Any, ...]
-W = TypeVar("W", bound=Callable[..., Steps[Any]])
 
 # How many checked documents one transaction writes.
 _BATCH = 100
@@ -66,7 +63,7 @@ _KEEPING = (
 )
 _BY_ID = "lambda _psdb_d: _psdb_d['_id'] == _psdb_id"
 _AMONG = "lambda _psdb_d: _psdb_d['_id'] in _psdb_ids and ({filter}\n)(_psdb_d)"
-_ONLY_NEW = {"'_version' not in _psdb_d": "the document was inserted meanwhile"}
+_ONLY_NEW = {"'_version' not in _psdb_d": INSERTED}
 
 
 class _Preview(NamedTuple):
@@ -74,21 +71,6 @@ class _Preview(NamedTuple):
 
     old: Fields
     fields: Fields
-
-
-def _explaining_guards(write: W) -> W:
-    """Makes `InvalidValue` of the error with which a guard ends a write."""
-
-    @functools.wraps(write)
-    def steps(*arguments: Any) -> Steps[Any]:
-        try:
-            return (yield from write(*arguments))
-        except LambdaRaised as error:
-            if GUARD not in str(error):
-                raise
-            raise refusal(_said_by_guard(str(error))) from None
-
-    return steps  # type: ignore[return-value]
 
 
 class ModelWrites:
@@ -104,7 +86,6 @@ class ModelWrites:
         self.searchable: set[str] = set()
         self._documents = _native.Documents(client, name)
 
-    @_explaining_guards
     def update(self, id: Id, change: Change) -> Steps[Any]:
         """Updates one document."""
         return (yield from self._update(id, self._converted(change)))
@@ -143,7 +124,6 @@ class ModelWrites:
         unseen = self._keeping(change, [])
         return (yield from self._write_unchanged(id, change, checked, unseen))
 
-    @_explaining_guards
     def write_first(self, filter: object, matching: Query, change: Change) -> Steps[Any]:
         """Updates or deletes the first document that matches."""
         change, test = self._converted(change), self._test(filter, matching)
@@ -163,8 +143,7 @@ class ModelWrites:
             returning=change.returning or ("old" if change.kind == "delete" else "new"),
         )
         while True:
-            rows, _, skipped, _ = yield self._reads().find(first)
-            check_read(skipped)
+            rows, *_ = yield self._reads().find(first)
             if not rows:
                 return None
             old = rows[0]
@@ -184,12 +163,6 @@ class ModelWrites:
             count, skipped = yield self._documents.write_all(matching, change.sent())
         else:
             count = yield from self._write_batches(test, matching, change, seen)
-
-        if skipped and GUARD in skipped[2]:
-            said = f"{_said_by_guard(skipped[2])} on document {skipped[1]!r}"
-            raise _partly(count, f"{skipped[0]} were not: {said}") if count else refusal(said)
-        if count and (cause := unread(skipped)):
-            raise _partly(count, cause)
         return count, skipped
 
     def upsert_by(self, index: str, given: object, fields: Fields) -> Steps[Any]:
@@ -452,7 +425,7 @@ class ModelWrites:
                 try:
                     return (yield self._documents.write_one(id, _only_new(write).sent()))
                 except LambdaRaised as error:
-                    if not any(GUARD + it in str(error) for it in _ONLY_NEW.values()):
+                    if GUARD + INSERTED not in str(error):
                         raise
                     continue
 
@@ -477,8 +450,7 @@ class ModelWrites:
             return _Preview(old or new, change.fields) if old or change.upsert else None
 
         filter = (_BY_ID, {"_psdb_id": new["_id"]})
-        strict = not self._client.has_key()
-        spec = (filter, None, False, 0, None, _pair(change), strict, change.parameters)
+        spec = (filter, None, False, 0, None, _pair(change), False, change.parameters)
         rows, _, skipped, _ = yield self._reads().find(spec)
         if not rows and not skipped and change.upsert:
             rows = yield from self._computed(new, _pair(change)[0], change.parameters)
@@ -487,7 +459,7 @@ class ModelWrites:
     def _computed(self, value: Fields, text: str, parameters: object) -> Steps[list[Any]]:
         """The result of a lambda for one value in a list, which is empty if it raises."""
         steps = (("values", [value]), ("select", (text, None)))
-        nowhere = _native.Documents(self._client.for_preview(), "")
+        nowhere = _native.Documents(self._client.for_preview().skip_errors(), "")
         rows: list[Any] = (yield nowhere.pipeline((steps, False, parameters, [])))[0]
         return rows
 
@@ -539,7 +511,10 @@ class ModelWrites:
                 )
 
     def _reads(self) -> _native.Documents:
-        return _native.Documents(self._client.for_preview(), self._name)
+        """The reads of a preview. A retry may raise on what its first attempt has written."""
+        client = self._client.for_preview()
+        client = client.skip_errors() if self._client.has_key() else client
+        return _native.Documents(client, self._name)
 
 
 def _visit(find: _native.Call, visit: Callable[[Any], None]) -> Steps[Any]:
@@ -547,7 +522,6 @@ def _visit(find: _native.Call, visit: Callable[[Any], None]) -> Steps[Any]:
     rows, cursor, skipped, *_ = yield find
     more = cursor
     while True:
-        check_read(skipped)
         for row in rows:
             visit(row)
         if not more:
@@ -611,10 +585,6 @@ def _using(text: str, parameters: Iterable[str] | None) -> str:
 def _filter(matching: Query) -> Text:
     filter = matching[0]
     return filter if isinstance(filter, tuple) else filter.step()[0]
-
-
-def _said_by_guard(raised: str) -> str:
-    return re.sub(r"['\"]( on document|$)", r"\1", raised.split(GUARD, 1)[1], count=1)
 
 
 def _partly(count: int, rest: str) -> PartlyDone:

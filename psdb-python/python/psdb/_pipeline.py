@@ -30,7 +30,7 @@ from ._names import stored_path
 from ._reports import Plan
 from ._results import Results
 from ._runner import Runner, same, wait
-from ._warnings import counted, warn_of_fields
+from ._warnings import counted, warn_of_files
 from .aggregates import Aggregate, Descending
 
 if TYPE_CHECKING:
@@ -332,5 +332,5 @@ def _merged(what: str, own: Mapping[str, T], other: Mapping[str, T]) -> dict[str
 
 def _inserted(reply: Any) -> int:
     rows, _, skipped, notes = reply
-    warn_of_fields(notes)
+    warn_of_files(notes)
     return counted((rows[0]["inserted"], skipped))

@@ -26,6 +26,7 @@ class IndexInfo(TypedDict):
     """An index. Queries use it when it is ready. `waits_for_space` names a nearly full disk.
 
     One of the kind "text" has a `language`, and one of "vector" or "signs" has `dimensions`.
+    `unindexed` counts the documents that do not fit these, such as vectors of another length.
     """
 
     name: str
@@ -35,6 +36,7 @@ class IndexInfo(TypedDict):
     dimensions: int | None
     ready: bool
     entries: int
+    unindexed: int
     waits_for_space: str | None
 
 

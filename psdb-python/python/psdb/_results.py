@@ -13,7 +13,7 @@ from ._frames import arrow_table, polars_frame
 from ._native import Call, Rows
 from ._runner import Runner, Steps, need_async, need_blocking, run_steps, same, wait
 from ._table import ROWS, table
-from ._warnings import Skipped, check_read, warn_of_fields, warn_of_skipped
+from ._warnings import Skipped, warn_of_files, warn_of_skipped
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -133,7 +133,6 @@ class Results(Generic[T]):
 
     def _take(self, reply: tuple[list[Any], Any, Skipped, list[str]]) -> None:
         rows, more, self._skipped, notes = reply
-        check_read(self._skipped)
         self._ready.extend(rows)
         self._is_fetching = False
         if self._first:
@@ -141,7 +140,7 @@ class Results(Generic[T]):
         if not more:
             self._rest = None
             warn_of_skipped(self._skipped)
-            warn_of_fields(notes)
+            warn_of_files(notes)
 
     def _finish(self, decode: Callable[[list[Any]], R]) -> R:
         if self._run is not wait:

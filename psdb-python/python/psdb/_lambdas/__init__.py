@@ -22,6 +22,7 @@ from typing import Any, TypeAlias
 
 from .._conversions import check_unconverted, read_patch
 from .._errors import InvalidQuery
+from .._guards import UNREAD
 from .._model_checks import check_patch_alone, check_patch_names, traits
 from .._names import (
     alias_table,
@@ -32,14 +33,13 @@ from .._names import (
     with_stored_names,
 )
 from .._native import known_text, path_names, path_texts
-from .._warnings import UNREAD
 from .fields import model_of, warn_of_unknown
 from .parameters import sent_text
 from .patch_values import known_values
 from .patches import guarded, renaming, skeleton
 from .refusal import Refusal
 from .shapes import UNKNOWN, Row, Shape, Unknown, as_row, of_annotation
-from .text import Text, WithDefaults
+from .text import OfPath, Text, WithDefaults
 from .translation import Translation, is_function
 from .writer import PathWriter, Purpose, argument_shape, attribute_path
 
@@ -165,7 +165,7 @@ def read_path(
 ) -> _Step:
     """As `translate_step`, for the lambda that reads a path, or a dict of several."""
     if model is None and not is_dict:
-        return (path_texts(path_names(paths[0]))[1], None), None
+        return (OfPath(path_texts(path_names(paths[0]))[1]), None), None
     for path in paths:
         warn_of_unknown(argument_shape(model), path_names(path))
     try:

@@ -305,7 +305,7 @@ def _ordered(term: Term) -> Term:
 def _with_zone(term: Term) -> Term:
     """Returns a time, which raises if it has no zone. Python would take that of this machine."""
     advice = "'a time without a zone is in the local zone of Python; give it one with replace()'"
-    return Term(f"(lambda t: t if t.tzinfo else {{}}[{advice}])({moment(term).text})", MOMENT)
+    return Term(f"(lambda t: t if t.tzinfo else {{0: 0}}[{advice}])({moment(term).text})", MOMENT)
 
 
 def _applied(

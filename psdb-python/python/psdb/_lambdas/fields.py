@@ -12,12 +12,12 @@ from __future__ import annotations
 import math
 from typing import Any
 
+from .._guards import UNREAD
 from .._models import NO_DEFAULT, Field, fields, is_model
 from .._names import layout, spare_table, stored_names
 from .._native import path_texts
 from .._pydantic import Place, sees_document
 from .._values import OWN_FIELDS, OWN_TIMES
-from .._warnings import UNREAD
 from . import shapes
 from .refusal import Refusal
 from .shapes import COLLECTIONS, UNKNOWN, Either, Named, Row, Shape, as_indexed, as_row

@@ -6,11 +6,10 @@ import ast
 from collections.abc import Mapping
 from typing import Any
 
+from .._guards import GUARD
 from .._names import alias_table, layout
 from .outside import Outside
 
-#: Begins the key that a guard misses. A lambda has no other way to raise an error with a message.
-GUARD = "psdb guard: "
 STORED_AS_TEXT = GUARD + (
     "the field {} is stored as a text that only its model can read; first store the document in "
     "the present form with replace(id, get(id))"

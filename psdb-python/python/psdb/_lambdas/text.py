@@ -14,9 +14,15 @@ from .terms import RESERVED
 
 
 class WithDefaults(str):
-    """The text of a lambda whose model expects missing fields. They get no note."""
+    """The text of a lambda whose model expects missing fields. None of them is misspelt."""
 
-    has_defaults = True
+    is_path = False
+
+
+class OfPath(str):
+    """The text of the lambda for a path. Its `get` does not say that the field may be missing."""
+
+    is_path = True
 
 
 class Text:

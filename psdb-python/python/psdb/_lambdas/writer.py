@@ -18,11 +18,11 @@ from datetime import time, timedelta, timezone, tzinfo
 from enum import Flag
 from typing import Any, Literal
 
+from .._guards import UNREAD
 from .._models import Field, is_model, is_typed_dict, parts_of
 from .._names import alias_table, renamed_attributes
 from .._pydantic import is_root
 from .._values import OWN_FIELDS, Real
-from .._warnings import UNREAD
 from . import calls, encoders, patches, shapes
 from .calls import Argument, Function, Spread, iterated
 from .comparisons import check_comparable, compare
@@ -286,7 +286,9 @@ class Writer(ObjectComparer):
         def message(raised: Raised) -> str:
             return f"{node.label} raised {type(raised.error).__name__}: {raised.error!s:.200}"
 
-        return Term(f"{{}}[{self._parameter('error', self._offset + node.slot, message)}]", UNKNOWN)
+        # Unlike a guard, it does not count if another part of a condition decides.
+        key = self._parameter("error", self._offset + node.slot, message)
+        return Term(f"{{0: 0}}[{key}]", UNKNOWN)
 
     def _decision(self, node: ast.expr) -> bool | None:
         """The truth of an outside value. Without the branch that it excludes, indexes can serve."""
@@ -400,7 +402,9 @@ class Writer(ObjectComparer):
                 if isinstance(node.args[0], ast.ListComp):
                     return Term(f"{function.__name__}([{', '.join(operands)}])", Shape(bool))
                 text = (" and " if function is all else " or ").join(operands)
-                return Term(f"({text})" if node in self._required else f"bool({text})", Shape(bool))
+                # Unlike `bool`, `not` leaves it a condition with three values.
+                text = f"({text})" if node in self._required else f"(not not ({text}))"
+                return Term(text, Shape(bool))
         return None
 
     def _is_declared(self, node: ast.expr) -> bool:
