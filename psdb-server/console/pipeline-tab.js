@@ -232,7 +232,8 @@ function askInsert(database, path, target, request) {
     const [summary] = answer.results;
     const inserted = Number(summary instanceof Map && print(summary.get("inserted") ?? null));
     lateNotice(notice("good", `Inserted ${counted(inserted, "document")} into ${target}`));
-    skippedNotice(answer).forEach(lateNotice);
+    const skipped = skippedNotice(answer.skipped);
+    if (skipped) lateNotice(skipped);
   });
 }
 
