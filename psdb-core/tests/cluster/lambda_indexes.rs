@@ -15,8 +15,8 @@ fn events() -> Vec<Value> {
         let ends = ["Z", ".5+02:00", "-05:30", ".000000+00:00", "-0100", "+01"];
         // Comparisons raise on these few.
         let end = match n % 280 {
-            0 => " o'clock",
-            7 => "",
+            14 => " o'clock",
+            21 => "",
             _ => ends[n % 6],
         };
         let at = format!("2024-03-{:02}T{:02}:00:00{end}", 1 + n % 25, n * 7 % 24);
