@@ -4,7 +4,8 @@
 //! is open only when all replicas can answer. If one cannot be started, opening fails, since no
 //! other node could answer for it.
 //!
-//! Invariant: opening and closing wait for no timer. A step begins when the last has ended.
+//! Invariant: opening and closing wait for no timer, except once after an upgrade. A step begins
+//! when the last has ended.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -68,7 +69,10 @@ pub(super) fn start(
         let cluster =
             assemble(env, network, settings, SortedMap::from([(NODE_NAME.to_owned(), node)]));
 
-        let Err(error) = cluster.wait_until_served().await else { return Ok(cluster) };
+        let Err(error) = cluster.wait_until_served().await else {
+            cluster.renew_indexes().await;
+            return Ok(cluster);
+        };
         let cause = cluster.failure(NODE_NAME).await?.unwrap_or(error);
         if let Err(error) = cluster.close().await {
             tracing::debug!(%error, "a database that could not be opened was not closed cleanly");
@@ -91,6 +95,14 @@ pub fn embedded_client(
 }
 
 impl Cluster {
+    /// Builds outdated indexes again, so that the first query after an upgrade has them.
+    async fn renew_indexes(&self) {
+        let nodes = self.0.nodes.lock().await;
+        for worker in nodes.values().filter_map(|node| node.handler()?.worker.as_ref()) {
+            worker.renew_indexes().await;
+        }
+    }
+
     /// Waits until all replicas can answer, with all features of this release. The error says why
     /// one cannot.
     async fn wait_until_served(&self) -> Result<()> {

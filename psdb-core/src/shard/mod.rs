@@ -215,6 +215,12 @@ impl Shard {
         })
     }
 
+    /// Whether an index has to be built again, because its entries are those of an earlier level.
+    pub(crate) fn has_outdated_index(&self) -> bool {
+        let mut indexes = self.databases.iter().flat_map(|(_, database)| &database.indexes);
+        indexes.any(|index| index.is_outdated_at(self.level))
+    }
+
     /// The ids of the databases that are open here, in order.
     pub fn databases(&self) -> impl Iterator<Item = DatabaseId> {
         self.databases.iter().map(|(id, _)| *id).filter(|id| !id.is_hidden())

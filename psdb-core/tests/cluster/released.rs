@@ -108,6 +108,8 @@ async fn check_embedded(archive: &str) {
     for round in 0..2 {
         let cluster = Cluster::open(&directory).await.expect("opens");
         let client = cluster.client();
+        let indexes = client.database("odd").list_indexes().await.expect("lists");
+        assert!(indexes.iter().all(|it| it.state == IndexState::Ready), "{archive}: {indexes:?}");
         check_content(&client, &expected).await;
 
         let extra = client.create_database(&format!("new{round}")).await.expect("creates");

@@ -20,7 +20,7 @@ use crate::protocol::{IndexState, ShardResponse};
 use crate::raft::{Group, ProposeError};
 use crate::shard::Shard;
 use crate::types::DatabaseId;
-use crate::worker::Core;
+use crate::worker::{Core, Worker};
 
 /// The fewest documents that one batch adds. Writes wait while it is applied, about 1 ms.
 const MIN_BATCH_DOCUMENTS: u64 = 2_000;
@@ -39,6 +39,18 @@ const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// Builds until the worker stops. A stop may interrupt a batch: a later leader proposes it again.
 pub(in crate::worker) async fn run(core: Arc<Core>) {
     let _stopped = core.stop.unless(build(&core)).await;
+}
+
+impl Worker {
+    /// Builds the indexes of the shards on which an earlier release has left an outdated one. It
+    /// gives up if a batch fails. A short process would end before the builder looks for work.
+    pub(crate) async fn renew_indexes(&self) {
+        for replica in self.core.replicas.all().into_values() {
+            if replica.look(Shard::has_outdated_index).1 {
+                while build_batch(&self.core, &replica).await {}
+            }
+        }
+    }
 }
 
 /// Fails if an index of the database is not complete, and the shard has no disk space to build it.
