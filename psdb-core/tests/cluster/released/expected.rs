@@ -1,6 +1,7 @@
 //! Compares databases with the list of their content that the released build has written.
 
 use std::path::Path;
+use std::time::Duration;
 
 use psdb_core::client::IndexInfo;
 use psdb_core::internal::protocol::IndexState;
@@ -88,14 +89,17 @@ async fn check_definitions(client: &Client, expected: &Path) {
 
 /// The indexes, when those are built again whose entries have changed since the release.
 async fn built_indexes(database: &Database) -> Vec<IndexInfo> {
-    for _ in 0..3_000 {
-        let indexes = database.list_indexes().await.expect("lists");
-        if indexes.iter().all(|index| index.state == IndexState::Ready) {
-            return indexes;
+    let built = async {
+        let mut looks = tokio::time::interval(Duration::from_millis(20));
+        loop {
+            looks.tick().await;
+            let indexes = database.list_indexes().await.expect("lists");
+            if indexes.iter().all(|index| index.state == IndexState::Ready) {
+                return indexes;
+            }
         }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    panic!("the indexes of {} are not built", database.name());
+    };
+    tokio::time::timeout(Duration::from_mins(1), built).await.expect("they are built")
 }
 
 pub(crate) fn json_of(path: &Path) -> Value {
