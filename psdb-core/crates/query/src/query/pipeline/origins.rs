@@ -122,7 +122,7 @@ impl Origins {
             }
 
             // These bring other rows.
-            Planned::Union(branch) => self.unite(branch),
+            Planned::Union(branch) => self.unite(label, branch),
             Planned::End(End::Group(_)) | Planned::Given(_) => {
                 (self.row, self.set) = (Origin::default(), Vec::new());
             }
@@ -138,17 +138,30 @@ impl Origins {
     }
 
     /// Moves on to the rows so far together with those of a branch.
-    fn unite(&mut self, branch: &Branch) {
+    fn unite(&mut self, label: &Label, branch: &Branch) {
         let mut other = Origins::new(&branch.database);
         branch.plan.steps.iter().for_each(|(label, step)| other.pass(label, step));
+        // The report has none of the steps of a branch, so only stored fields can show a mistake.
+        let of_branch = |needs: &[NamedField]| -> Vec<NamedField> {
+            let stored = needs.iter().filter(|field| !field.stored.is_empty());
+            stored.map(|field| NamedField { label: label.clone(), ..field.clone() }).collect()
+        };
+
+        let needed_for = |name: &String| {
+            let [own, theirs] = [&*self, &other].map(|it| it.find(std::slice::from_ref(name)).0);
+            let needs = [own.needs.clone(), of_branch(&theirs.needs)].concat();
+            (name.clone(), Origin { needs, ..Origin::default() })
+        };
+        self.set = self.set.iter().chain(&other.set).map(|(name, _)| needed_for(name)).collect();
+        self.unnested.extend(of_branch(&other.unnested));
+        self.has_lost_rows |= other.has_lost_rows;
+
         let sides = [std::mem::take(&mut self.row), other.row];
+        self.row.needs = [sides[0].needs.clone(), of_branch(&sides[1].needs)].concat();
         self.row.is_listed = sides.iter().all(|side| side.is_listed);
         if sides.iter().all(|side| side.is_listed || !side.stored.is_empty()) {
             self.row.stored = sides.into_iter().flat_map(|side| side.stored).collect();
         }
-        let set = std::mem::take(&mut self.set).into_iter().chain(other.set);
-        self.set = set.map(|(name, _)| (name, Origin::default())).collect();
-        self.has_lost_rows |= other.has_lost_rows;
     }
 
     /// Moves on to the values of `code`. Each field of a dict has an origin of its own.
