@@ -44,7 +44,7 @@ async fn bad_input_is_an_error_that_names_the_step() {
         ((0..13).fold(all(), deep), "step 13 (select): a result nests more than 127 levels"),
         (
             all().group(counted()).select("lambda d: 1 / d['k']"),
-            "by zero (from d[\"k\"]); correct the lambda or the document, or let a filter exclude it, in step 2 (select)",
+            "by zero (from d[\"k\"]); correct the lambda or the document, or filter with d.get(\"k\") != 0, in step 2 (select)",
         ),
         (all().select(N).insert_into("numbers"), "step 2 (into): a value of the type int is not"),
         (

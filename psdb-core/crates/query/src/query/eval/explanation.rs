@@ -6,6 +6,7 @@
 //! A message names the types of fields, and none of their values.
 
 use super::code::Code;
+use super::datetime::calls::PARTS;
 use super::logic::is_missing;
 use super::object::{Object, Type};
 use crate::codec::ValueRef;
@@ -72,9 +73,24 @@ pub(super) fn of_raised(
     let named = if named.is_empty() { named } else { format!(" ({named})") };
 
     let cure = match &fields[..] {
+        _ if let Code::Binary(_, _, divisor) = failed
+            && let (Some(names), "ZeroDivisionError") = (names_of(divisor), raised.kind) =>
+        {
+            format!("{CORRECT}, or filter with {} != 0", optional_text(&names))
+        }
         _ if is_of_type && fields.iter().any(|field| field.kind == Type::NoneType) => {
             let tests = fields.iter().take(MAX_FIELDS).map(|it| format!("{} is not None", it.text));
             format!("{CORRECT}, or filter with {}", tests.collect::<Vec<_>>().join(" and "))
+        }
+        [ReadField { kind: Type::Int | Type::Float, .. }]
+            if is_of_type && let Some(number) = quoted_number(failed) =>
+        {
+            format!("write {number} without quotes")
+        }
+        [ReadField { text, kind: Type::Str, .. }] if is_of_type && needs_time(failed) => {
+            format!(
+                "read the time with datetime.fromisoformat({text}) or datetime.strptime({text}, ...)"
+            )
         }
         [ReadField { text, optional, kind }] if is_of_type => {
             let first = match kind {
@@ -101,6 +117,26 @@ pub(super) fn of_raised(
     };
     let message = format!("{}{named}; {cure}", raised.message);
     PyError { message, kind: raised.kind }
+}
+
+/// The text of a number that `code` compares with.
+fn quoted_number(code: &Code) -> Option<&str> {
+    let Code::Compare(first, rest) = code else { return None };
+    rest.iter().map(|(_, operand)| operand).chain([&**first]).find_map(|operand| match operand {
+        Code::Str(text) if text.parse().is_ok_and(f64::is_finite) => Some(&**text),
+        _ => None,
+    })
+}
+
+/// Whether `code` reads an attribute or calls a method of a time.
+fn needs_time(code: &Code) -> bool {
+    match code {
+        Code::Attribute(_, name) => PARTS.contains(&&**name),
+        Code::MethodCall(call) => {
+            call.method.is_some_and(|it| it.belongs_to(Type::DateTime) && !it.belongs_to(Type::Str))
+        }
+        _ => false,
+    }
 }
 
 /// The end of the message if the value of the lambda `code` has the wrong type `kind`.

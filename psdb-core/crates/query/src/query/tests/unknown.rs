@@ -105,6 +105,9 @@ fn the_cure_suits_documents_without_the_field() {
         d['items']['n'] > 1 => TypeError: list indices must be integers or slices, not str (d["items"] is a list); read its elements with ... for x in d["items"] or the step unnest
         d.text > 1 => TypeError: '>' not supported between instances of 'str' and 'int' (d["text"] is a str); convert it with float(d["text"]) or datetime.strptime(
         datetime.fromisoformat(d["text"]).year > 1 => ValueError: Invalid isoformat string: 'a' (from d["text"]); read another spelling with datetime.strptime(d["text"]
+        d.one > '8' => TypeError: '>' not supported between instances of 'int' and 'str' (d["one"] is an int); write 8 without quotes
+        d.text.year > 1 => AttributeError: 'str' object has no attribute 'year' (d["text"] is a str); read the time with datetime.fromisoformat(d["text"])
+        d.text.weekday() > 1 => AttributeError: 'str' object has no attribute 'weekday' (d["text"] is a str); read the time with
         type(d.get("x")) is not int => true
         type((d.get("x") or {}).get("y")) is not int => true"#;
     filter(lines, Meter::default);
@@ -129,6 +132,7 @@ fn a_value_that_is_unknown_is_null() {
         [d.x is None, d.nil.a == None, {'b': 1}[d.nil] is not None] => [true,true,false]
         [sum(i.n for i in d['items']), sum([d.nil]), min([d.nil, d.x])] => [9,0,null]
         max(i for i in d.inner) => ValueError
+        [max((i.n for i in d['items']), key=key) for key in (abs, str)] => [9,null]
         [d.x, d.one] => [null,1]
         {'a': d.x * 2, 'b': [i.n for i in d['items']]} => {"a":null,"b":[9,null]}
         d.x or '' => ""

@@ -20,7 +20,7 @@ use crate::query::eval::object::{Builtin, Method, Object, Text, Type};
 pub(crate) const TIME_BYTES: u64 = 128;
 
 /// The parameters of `datetime(...)`.
-const PARTS: [&str; 9] =
+pub(crate) const PARTS: [&str; 9] =
     ["year", "month", "day", "hour", "minute", "second", "microsecond", "tzinfo", "fold"];
 
 /// The parameters of `timedelta(...)`.
