@@ -6,7 +6,7 @@
 
 use super::group::Grouper;
 use super::named_fields::{KeyKinds, Unseen};
-use super::numbers::wrong_type;
+use super::numbers::{Needed, wrong_type};
 use super::report::Report;
 use super::row::{Row, with_field};
 use super::segment::{Action, Call, End, Joining, Label, Segment};
@@ -285,7 +285,7 @@ impl Pass<'_> {
         let Some(list) = call.present(row.value, self.meter)? else { return Ok(()) };
         let list = Row::computed(&list, &mut state.computed)?;
         let ValueRef::Array(list) = list.value else {
-            return Err(wrong_type("unnest needs a list", list.type_name(), Some(call)));
+            return Err(wrong_type(Needed::List, list.type_name(), Some(call)));
         };
         let named = name.map(|name| row.fields().map(|fields| (name, fields))).transpose()?;
 

@@ -48,15 +48,24 @@ fn no_number(value: &Computed<'_>, measure: &Measure) -> Stop {
         Computed::New(value, times) if times.are_all(value) => "datetime.datetime",
         Computed::New(value, _) => value.type_name(),
     };
-    wrong_type(NEEDS_NUMBER, name, measure.value.as_ref())
+    wrong_type(Needed::Number, name, measure.value.as_ref())
 }
 
-const NEEDS_NUMBER: &str = "an aggregate needs a number";
+/// The type of value that a step needs from a lambda.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Needed {
+    Number,
+    List,
+}
 
-/// The exception of a step that `needs` another value than the one of this type from a lambda.
-pub(super) fn wrong_type(needs: &str, name: &str, call: Option<&Call>) -> Stop {
+/// The exception of a step that has a value of the type `name` in place of the `needed` one.
+pub(super) fn wrong_type(needed: Needed, name: &str, call: Option<&Call>) -> Stop {
+    let needs = match needed {
+        Needed::Number => "an aggregate needs a number",
+        Needed::List => "unnest needs a list",
+    };
     let code = call.map(|call| call.program().code());
-    let cure = explanation::of_result(code, name, needs == NEEDS_NUMBER);
+    let cure = explanation::of_result(code, name, needed == Needed::Number);
     PyError { kind: "TypeError", message: format!("{needs}, not '{name}'{cure}") }.into()
 }
 
