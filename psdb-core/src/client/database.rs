@@ -206,6 +206,11 @@ impl<T> Database<T> {
         Database { skips_errors: true, ..self.clone() }
     }
 
+    /// The same database, for a request whose answer could not count what it skips.
+    pub(super) fn skipping_nothing(self) -> Database<T> {
+        Database { skips_errors: false, ..self }
+    }
+
     pub(super) fn skips_errors(&self) -> bool {
         self.skips_errors
     }

@@ -350,6 +350,9 @@ async fn mistakes_change_nothing_and_what_is_skipped_is_counted() {
     let (first, raised) = done.skipped.first.expect("it is named");
     assert!(first.as_str() == "odd" && raised.starts_with("TypeError"), "{raised}");
 
+    let uncounted = items.skip_errors().find_one_and_delete("lambda d: d['n'] < 0").await;
+    assert!(matches!(uncounted, Err(Error::LambdaRaised { .. })), "{uncounted:?}");
+
     let none = items.delete_many("lambda d: d.get('n') == -1").await.expect("deletes nothing");
     assert_eq!((none.matched, none.deleted), (0, 0));
 }

@@ -166,7 +166,7 @@ impl<T: FromDocument> FindOneAnd<T> {
     ) -> FindOneAnd<T> {
         let mut arguments = Arguments::default();
         let filter = arguments.take(Purpose::Filter, filter);
-        let order = None;
+        let (database, order) = (database.skipping_nothing(), None);
         FindOneAnd { database, filter, order, edit, returned, arguments, _type: PhantomData }
     }
 
