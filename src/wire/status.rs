@@ -329,6 +329,7 @@ pub fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
             let examples = list_within(examples.iter().map(id_as_value), list_bytes);
             &[("rule", rule.clone()), ("count", count.to_string()), ("examples", examples)]
         }
+        Error::LambdaRaised { id, .. } => &[("id", id.as_str().to_owned())],
         Error::IndexExists { name, .. } => &[("index", name.clone())],
         Error::AcrossClear { time } => &[("time", time.to_string())],
         _ if let Some(address) = error.new_address() => &[("address", address.to_owned())],
