@@ -55,6 +55,11 @@ async fn check_members(client: &Client) -> Result<(), Error> {
     assert!(matches!(second, Err(Error::UniqueViolation { .. })), "{second:?}");
     members.insert_one(&json!({"nick": "k", "active": false})).await?;
 
+    // A program sets the index again at each start.
+    let stored = members.constraints().await?.unique;
+    members.create_index("nick").unique().only_if(r#"lambda d: d["active"]"#).await?;
+    assert_eq!(members.constraints().await?.unique, stored);
+
     members.insert_one(&json!({"ends": 1_500_000_000})).await?;
     members.insert_one(&json!({"ends": 4_000_000_000_u64})).await?;
     assert_eq!(members.count_all().await?.count, 5);
