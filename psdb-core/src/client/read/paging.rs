@@ -37,7 +37,8 @@ pub struct ResultPage<T> {
     /// The token for the next page ([`FindPage::page`]); `None` on the last page. It is valid for
     /// an hour.
     pub next_token: Option<String>,
-    /// The documents that [`crate::Database::skip_errors`] has left out of this page.
+    /// The documents that [`crate::Database::skip_errors`] has left out while this page was read.
+    /// Those behind its end count again on a later page.
     pub skipped: SkippedDocuments,
 }
 
