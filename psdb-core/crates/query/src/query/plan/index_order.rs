@@ -12,6 +12,7 @@
 //!
 //! **See also:** `planner`, which chooses one, and `index_order_scan`, which reads it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::access_paths::{FieldConstraint, constraints_by_field, usable};
@@ -100,14 +101,8 @@ impl IndexOrder {
         }
 
         // An index has the documents without the field before those with null.
-        let (sorted, mut others) = match key.missing {
-            Missing::Raises | Missing::Reads(Value::Null) => {
-                (Spans::from(MISSING), Spans::default())
-            }
-            Missing::Reads(_) | Missing::Unknown | Missing::Computed => {
-                (Spans::present(), Spans::missing())
-            }
-        };
+        let sorts_missing = matches!(key.missing, Missing::Raises | Missing::Reads(Value::Null));
+        let mut others = if sorts_missing { Spans::default() } else { Spans::missing() };
         if is_of_times {
             // The key raises on these, and they could be anywhere in the order.
             let kinds = Spans::other_kinds(&Value::from(""));
@@ -120,9 +115,14 @@ impl IndexOrder {
 
         // The sorted field is limited by its own conditions, if it has any.
         let within = constraints.iter().find(|constraint| constraint.path == path);
-        let both = within.map(|within| within.values.intersection(&sorted));
+        let values = match (within, sorts_missing) {
+            (Some(within), true) => Cow::Borrowed(&*within.values),
+            (Some(within), false) => Cow::Owned(within.values.intersection(&Spans::present())),
+            (None, true) => Cow::Owned(Spans::from(MISSING)),
+            (None, false) => Cow::Owned(Spans::present()),
+        };
         let texts = within.map_or(&[][..], |within| &within.texts);
-        fields.push(FieldValues { values: both.as_ref().unwrap_or(&sorted), texts });
+        fields.push(FieldValues { values: &values, texts });
 
         let ranges = Arc::new(IndexRanges::new(index, &fields));
         let is_complete = ranges.conditions.len() == conditions;

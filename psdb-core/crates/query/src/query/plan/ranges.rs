@@ -201,21 +201,19 @@ fn extend_points(ranges: Vec<KeyRange>, values: &Spans, cut: usize) -> Vec<KeyRa
 
 /// Merges ranges that overlap. They can overlap when their ends were cut. Everything in the overlap
 /// was cut too, so the merged range is exact if both were.
-fn merge_overlapping(ranges: Vec<KeyRange>) -> Vec<KeyRange> {
-    let mut joined: Vec<KeyRange> = Vec::with_capacity(ranges.len());
-    for range in ranges {
-        match joined.last_mut() {
-            Some(last) if range.low < last.high => {
-                last.point &= range.point && range.low == last.low;
-                last.exact &= range.exact;
-                last.is_rare &= range.is_rare;
-                last.times = None;
-                last.high = std::mem::take(&mut last.high).max(range.high);
-            }
-            _ => joined.push(range),
+fn merge_overlapping(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+    ranges.dedup_by(|range, last| {
+        let overlaps = range.low < last.high;
+        if overlaps {
+            last.point &= range.point && range.low == last.low;
+            last.exact &= range.exact;
+            last.is_rare &= range.is_rare;
+            last.times = None;
+            last.high = std::mem::take(&mut last.high).max(std::mem::take(&mut range.high));
         }
-    }
-    joined
+        overlaps
+    });
+    ranges
 }
 
 /// The ends of a span in an index whose keys are cut after `cut` bytes.
