@@ -42,6 +42,7 @@ async fn bad_input_is_an_error_that_names_the_step() {
         (all().filter("lambda d: d['n'] > lest").bind("least", &1), "the parameter 'least'"),
         ((0..65).fold(all(), |pipeline, _| pipeline.skip(0)), "65 steps, the limit is 64"),
         ((0..13).fold(all(), deep), "step 13 (select): a result nests more than 127 levels"),
+        (all().filter("lambda d: d['n'] > '8'"), "compare with the number 8, without quotes"),
         (
             all().group(counted()).select("lambda d: 1 / d['k']"),
             "by zero (from d[\"k\"]); correct the lambda or the document, or filter with d.get(\"k\") != 0, in step 2 (select)",

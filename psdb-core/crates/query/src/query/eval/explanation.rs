@@ -18,6 +18,14 @@ const MAX_FIELDS: usize = 3;
 /// The cure that always helps.
 const CORRECT: &str = "correct the lambda or the document";
 
+/// A lambda, and what it was evaluated with.
+#[derive(Clone, Copy)]
+pub(super) struct Evaluated<'a> {
+    pub(super) whole: &'a Code,
+    pub(super) document: ValueRef<'a>,
+    pub(super) parameters: &'a [Value],
+}
+
 /// A field that an expression reads, with its type in the document.
 struct ReadField {
     text: String,
@@ -44,7 +52,7 @@ pub(super) fn of_elements(cause: &PyError) -> PyError {
 }
 
 /// The error of a patch whose value is unknown.
-pub(super) fn of_unknown(cause: &PyError, failed: &Code, lambda: (&Code, ValueRef<'_>)) -> PyError {
+pub(super) fn of_unknown(cause: &PyError, failed: &Code, lambda: Evaluated<'_>) -> PyError {
     if !is_missing(cause) {
         return of_raised(cause, failed, lambda);
     }
@@ -57,7 +65,7 @@ pub(super) fn of_unknown(cause: &PyError, failed: &Code, lambda: (&Code, ValueRe
 pub(super) fn of_raised(
     raised: &PyError,
     failed: &Code,
-    (whole, document): (&Code, ValueRef<'_>),
+    Evaluated { whole, document, parameters }: Evaluated<'_>,
 ) -> PyError {
     let own = fields_of(failed, document);
     let is_of_type = matches!(raised.kind, "TypeError" | "AttributeError") && !own.is_empty();
@@ -83,9 +91,9 @@ pub(super) fn of_raised(
             format!("{CORRECT}, or filter with {}", tests.collect::<Vec<_>>().join(" and "))
         }
         [ReadField { kind: Type::Int | Type::Float, .. }]
-            if is_of_type && let Some(number) = quoted_number(failed) =>
+            if is_of_type && let Some(number) = quoted_number(failed, parameters) =>
         {
-            format!("write {number} without quotes")
+            format!("compare with the number {number:.40}, without quotes")
         }
         [ReadField { text, kind: Type::Str, .. }] if is_of_type && needs_time(failed) => {
             format!(
@@ -120,12 +128,15 @@ pub(super) fn of_raised(
 }
 
 /// The text of a number that `code` compares with.
-fn quoted_number(code: &Code) -> Option<&str> {
+fn quoted_number<'a>(code: &'a Code, parameters: &'a [Value]) -> Option<&'a str> {
     let Code::Compare(first, rest) = code else { return None };
-    rest.iter().map(|(_, operand)| operand).chain([&**first]).find_map(|operand| match operand {
-        Code::Str(text) if text.parse().is_ok_and(f64::is_finite) => Some(&**text),
+    let operands = rest.iter().map(|(_, operand)| operand).chain([&**first]);
+    let mut texts = operands.filter_map(|operand| match operand {
+        Code::Str(text) => Some(&**text),
+        Code::Parameter(slot) if let Value::String(text) = &parameters[*slot] => Some(text),
         _ => None,
-    })
+    });
+    texts.find(|text| text.parse().is_ok_and(f64::is_finite))
 }
 
 /// Whether `code` reads an attribute or calls a method of a time.

@@ -252,7 +252,9 @@ impl<'a> Context<'a> {
     /// The error with which the evaluation of the lambda `whole` ends.
     #[cold]
     fn explained(&self, error: EvalError, whole: &Code) -> EvalError {
-        let (failed, lambda) = (self.failed.unwrap_or(whole), (whole, self.document));
+        let failed = self.failed.unwrap_or(whole);
+        let lambda =
+            explanation::Evaluated { whole, document: self.document, parameters: self.values };
         let is_plain = !self.has_unknown() || self.is_explained || self.is_final;
         EvalError::Raised(match error {
             EvalError::Raised(raised) | EvalError::Unknown(raised) if is_plain => raised,

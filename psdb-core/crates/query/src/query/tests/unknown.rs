@@ -105,7 +105,7 @@ fn the_cure_suits_documents_without_the_field() {
         d['items']['n'] > 1 => TypeError: list indices must be integers or slices, not str (d["items"] is a list); read its elements with ... for x in d["items"] or the step unnest
         d.text > 1 => TypeError: '>' not supported between instances of 'str' and 'int' (d["text"] is a str); convert it with float(d["text"]) or datetime.strptime(
         datetime.fromisoformat(d["text"]).year > 1 => ValueError: Invalid isoformat string: 'a' (from d["text"]); read another spelling with datetime.strptime(d["text"]
-        d.one > '8' => TypeError: '>' not supported between instances of 'int' and 'str' (d["one"] is an int); write 8 without quotes
+        d.one > '8' => TypeError: '>' not supported between instances of 'int' and 'str' (d["one"] is an int); compare with the number 8, without quotes
         d.text.year > 1 => AttributeError: 'str' object has no attribute 'year' (d["text"] is a str); read the time with datetime.fromisoformat(d["text"])
         d.text.weekday() > 1 => AttributeError: 'str' object has no attribute 'weekday' (d["text"] is a str); read the time with
         type(d.get("x")) is not int => true
