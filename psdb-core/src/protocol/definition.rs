@@ -10,11 +10,13 @@
 //! the steps that set a constraint.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::{FeedSettings, MigrationMark};
-use crate::query::search::{self, Language, SearchKind};
+use crate::query::index_lambda::Generation;
+use crate::query::search::{self, Language, SearchIndex, SearchKind};
 use crate::query::time_field::TimeUnit;
 use crate::query::{Bindings, index_lambda};
 use crate::types::{FieldPath, IndexName};
@@ -237,6 +239,13 @@ impl Definition {
             Searched::Vector(length) => Some(SearchKind::Vector(*length)),
             Searched::Signs(length) => Some(SearchKind::Signs(*length)),
         }
+    }
+
+    /// The search index that this defines, if this build can read it.
+    pub(crate) fn search_index(&self, generation: Generation) -> Option<Arc<SearchIndex>> {
+        let Definition::Search { name, field, .. } = self else { return None };
+        let (path, kind) = (FieldPath::new(field), self.search_kind()?);
+        Some(Arc::new(SearchIndex::new(name.clone(), path, kind, generation)))
     }
 
     /// Whether it needs the feature `stemmers`, and this build lacks that.

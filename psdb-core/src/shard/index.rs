@@ -158,10 +158,7 @@ impl Index {
             None => index_lambda::fields(definition.key_fields(), generation),
         };
         let name = definition.index_name().cloned().unwrap_or_else(|| EXPIRY_INDEX.into());
-        let search = definition.search_kind().map(|kind| {
-            let path = FieldPath::new(&definition.key_fields()[0]);
-            Arc::new(SearchIndex::new(name.clone(), path, kind, generation))
-        });
+        let search = definition.search_index(generation);
         Index {
             name,
             search,

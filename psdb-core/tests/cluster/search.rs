@@ -419,3 +419,35 @@ async fn a_default_counts_and_a_wrong_length_is_named() -> Result<()> {
     assert!(refused.contains("has 3 elements, but those of the index 'v' have 2"), "{refused}");
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_vector_of_another_length_is_null_in_each_step_and_in_a_transaction() -> Result<()> {
+    let cluster = Cluster::builder().seed(6_114).start().await?;
+    let points = cluster.client().create_database("points").await?;
+    points.insert_all([json!({"_id": "a", "v": [1, 0]}), json!({"_id": "b", "v": [1]})]).await?;
+    points.create_index("v").vector(2).await?;
+    let transaction = cluster.client().begin();
+    let inside = points.within(&transaction);
+    inside.update_one(&"b".into(), &json!({"v": [2]})).await?;
+
+    let cosine = "lambda d: search.cosine(d['v'], [1, 0])";
+    let by_id = || [SortKey::ascending("lambda d: d['_id']")];
+    for points in [&points, &inside] {
+        let all = || points.pipeline();
+        for pipeline in [
+            all().select(cosine),
+            all().sort([SortKey::descending(cosine)]).limit(2).select(cosine),
+            all().sort(by_id()).set("near", cosine).select("lambda d: d['near']"),
+        ] {
+            let found: Vec<Value> = pipeline.await?.try_collect().await?;
+            assert_eq!(found, [Value::Float(1.0), Value::Null]);
+        }
+        let near = format!("{cosine} > 0.5");
+        assert_eq!(points.count(&*near).await?.count, 1);
+        assert_eq!(ids(points.find(&*near)).await?, ["a"]);
+    }
+
+    let short = points.pipeline().select("lambda d: search.cosine(d['v'], [1])");
+    assert!(refusal(short.await.map(drop)).contains("has 1 elements, but those of the index"));
+    Ok(())
+}

@@ -5,7 +5,8 @@
 use crate::client::database::Database;
 use crate::client::document::FromDocument;
 use crate::protocol::Definition;
-use crate::query::search::{Language, SearchField, SearchKind};
+use crate::query::index_lambda::Generation;
+use crate::query::search::{Language, SearchField, SearchKind, VectorLengths};
 use crate::types::{Error, FieldPath, IndexName, Result};
 
 /// What is searched in a database without a text index.
@@ -76,6 +77,16 @@ impl<T: FromDocument> Database<T> {
         let deadline = self.router().deadline(self.timeout());
         let route = self.router().fresh_route(self.name(), deadline).await?;
         choose(&route.info.indexes, field, language)
+    }
+}
+
+impl Database {
+    /// The lengths of its indexed vectors, for the lambdas that run in the client.
+    pub(in crate::client) async fn vector_lengths(&self) -> Result<Option<VectorLengths>> {
+        let deadline = self.router().deadline(self.timeout());
+        let route = self.router().route(self.name(), deadline).await?;
+        let indexes = route.info.indexes.iter();
+        Ok(VectorLengths::among(indexes.filter_map(|it| it.search_index(Generation::Present))))
     }
 }
 

@@ -233,7 +233,7 @@ impl Reader {
     pub(super) fn start(&self, mut plan: Plan, before: Report) -> BoxFuture<'_, Result<Results>> {
         Box::pin(async move {
             let mistakes = MistakeSearch::new(self, &plan);
-            let mut age = Duration::ZERO;
+            let (mut age, mut lengths) = (Duration::ZERO, None);
             let given = plan.steps.pop_front_if(|(_, step)| matches!(step, Planned::Given(_)));
             let mut last: Box<dyn Stage> = match (given, self.file()) {
                 (Some((label, Planned::Given(given))), _) => {
@@ -242,6 +242,7 @@ impl Reader {
                 (_, Some(file)) => Box::new(Reading::new(file)),
                 (_, None) => {
                     let segment = plan.next_segment(true);
+                    lengths = self.database.vector_lengths().await?;
                     let (end, shards) = (segment.end.clone(), Rerunning::ask(self, segment).await?);
                     age = shards.1;
                     self.after_end(Box::new(shards.0), end)
@@ -262,7 +263,8 @@ impl Reader {
                         plan.steps.push_front((label, step));
                         let segment = plan.next_segment(false);
                         let end = segment.end.clone();
-                        self.after_end(Box::new(Computing::new(last, self, segment)), end)
+                        let computing = Computing::new(last, self, segment, lengths.clone());
+                        self.after_end(Box::new(computing), end)
                     }
                 };
             }

@@ -92,7 +92,9 @@ impl Shards {
                 ShardPart { segment: segment.clone(), hidden: Vec::new(), deny_full_scan: false };
             let (router, cancel) = (shards.router.clone(), Cancel::default());
             let (usual, skips_errors) = (cancel.meters(), database.skips_errors());
-            let meter = move || usual().skipping_errors(skips_errors);
+            let lengths = database.vector_lengths().await?;
+            let meter =
+                move || usual().skipping_errors(skips_errors).with_vector_lengths(lengths.clone());
             let begin =
                 move || part.begin(own.after.clone(), (router.programs(), router.env()), &meter);
             let deadline = (shards.router.deadline(timeout), timeout);

@@ -14,6 +14,7 @@ use crate::query::pipeline::{
     End, Grouping, Label, Lookup, Progress, Reducer, Report, Runner, Segment, WindowProgress,
     WindowReader, Windowing,
 };
+use crate::query::search::VectorLengths;
 use crate::query::spill::Records;
 use crate::transport::BoxFuture;
 use crate::types::{Error, Outcome, Result};
@@ -166,12 +167,17 @@ impl Stage for Reducing {
 }
 
 impl Computing {
-    pub(super) fn new(input: Box<dyn Stage>, source: &Reader, segment: Segment) -> Computing {
+    pub(super) fn new(
+        input: Box<dyn Stage>,
+        source: &Reader,
+        segment: Segment,
+        lengths: Option<VectorLengths>,
+    ) -> Computing {
         let cancel = Cancel::default();
         // Only a segment that passes its rows on may need fewer than all.
         let input = if segment.end.1 == End::Pass { input } else { read_ahead(input, source) };
         let meter = cancel.meters()().skipping_errors(source.database.skips_errors());
-        let runner = Runner::new(segment, &source.env, meter);
+        let runner = Runner::new(segment, &source.env, meter.with_vector_lengths(lengths));
         Computing { input, source: source.clone(), runner: Some(Box::new(runner)), _cancel: cancel }
     }
 }

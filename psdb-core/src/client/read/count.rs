@@ -118,9 +118,9 @@ impl Database {
 
             if let Some(own) = own {
                 let [filter, ..] = lambdas;
-                let skips_errors = self.skips_errors();
+                let (skips_errors, lengths) = (self.skips_errors(), self.vector_lengths().await?);
                 let count = move |meter: Meter| {
-                    let meter = meter.skipping_errors(true);
+                    let meter = meter.skipping_errors(true).with_vector_lengths(lengths.clone());
                     let before = count_within(&own.before, filter.as_ref(), &meter)?;
                     let meter = meter.skipping_errors(skips_errors);
                     Ok((before, count_within(&own.after, filter.as_ref(), &meter)?))

@@ -340,9 +340,11 @@ impl Find<Document> {
             let Asked { database, query, .. } = asked;
             if let Some(own) = own {
                 let documents = own.after.clone();
-                let skips_errors = database.skips_errors();
+                let (skips_errors, lengths) =
+                    (database.skips_errors(), database.vector_lengths().await?);
                 let find = move |meter: Meter| {
-                    let meter = meter.skipping_errors(skips_errors);
+                    let meter =
+                        meter.skipping_errors(skips_errors).with_vector_lengths(lengths.clone());
                     let after = query.after.clone().map(|after| (after.key, after.id));
                     let found = Execution::of(documents.clone(), &query.asked(&lambdas));
                     all_results(found.after(after).metered(meter))

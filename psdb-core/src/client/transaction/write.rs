@@ -235,9 +235,9 @@ impl Transaction {
             self.visit((&route, route.info.id), ids, &mut keep).await?;
         }
 
-        let skips_errors = database.skips_errors();
+        let (skips_errors, lengths) = (database.skips_errors(), database.vector_lengths().await?);
         let select = move |meter: Meter| {
-            let meter = meter.skipping_errors(skips_errors);
+            let meter = meter.skipping_errors(skips_errors).with_vector_lengths(lengths.clone());
             let (mut found, mut skipped) = (Found::new(), Skipped::default());
             for document in &documents {
                 if skipped.matches(Some(&filter), document, &meter)? {

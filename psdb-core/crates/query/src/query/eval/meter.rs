@@ -119,6 +119,12 @@ impl Meter {
         Meter { skips_errors, ..self }
     }
 
+    /// Says which lengths the indexes give to vectors, for lambdas that no plan runs.
+    #[must_use]
+    pub fn with_vector_lengths(self, lengths: Option<VectorLengths>) -> Meter {
+        Meter { vector_lengths: lengths.map_or(self.vector_lengths, OnceCell::from), ..self }
+    }
+
     /// Leaves out the documents with these ascending ids in silence, if a lambda raises on them.
     #[must_use]
     pub fn excusing(self, excused: Option<Arc<[DocumentId]>>) -> Meter {

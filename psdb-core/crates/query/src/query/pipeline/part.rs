@@ -23,6 +23,7 @@ use crate::query::execute::{executor::Found, index_only};
 use crate::query::plan::Plan;
 use crate::query::plan::planner::{PlanRequest, choose, index_on_key};
 use crate::query::plan::ranges::IndexRanges;
+use crate::query::search::VectorLengths;
 use crate::query::spill::{PAGE_BYTES, Records, Runs, Sorted};
 use crate::query::{
     Asked, Bindings, Execution, Meter, PlanTree, Programs, QuerySource, explain, id_of,
@@ -115,8 +116,13 @@ impl ShardPart {
         (programs, env): (&Programs, &Env),
         meter: &dyn Fn() -> Meter,
     ) -> Result<PartRun<S>> {
-        let own_meter = meter().strict(self.segment.strict);
+        let lengths = VectorLengths::of(&source)?;
+        let own_meter = meter().strict(self.segment.strict).with_vector_lengths(lengths.clone());
         self.segment.compile(programs, &own_meter)?;
+        // Later steps may get other vectors than the stored ones.
+        if let Some((lengths, call)) = lengths.zip(self.segment.first_after_filter()) {
+            lengths.check(call.program().code())?;
+        }
         if self.deny_full_scan {
             // A strict `Database::group` has always been allowed where an index fits its filter.
             let is_released = matches!(&self.segment.end.1, End::Group(it) if it.is_command);

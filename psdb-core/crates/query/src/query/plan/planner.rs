@@ -120,7 +120,7 @@ impl<S: QuerySource> Statistics for S {
 ///
 /// The errors of counting in the source, and those of [`VectorLengths::check`].
 pub(crate) fn choose<S: QuerySource>(source: &S, request: PlanRequest<'_>) -> Result<ChosenPlan> {
-    if let Some(lengths) = VectorLengths::among(&source.search_indexes()?) {
+    if let Some(lengths) = VectorLengths::of(source)? {
         for lambda in request.filter.into_iter().chain(request.order.map(|(key, _)| key)) {
             lengths.check(lambda.code())?;
         }

@@ -9,26 +9,32 @@
 
 use std::sync::Arc;
 
-use super::{OpenIndex, SearchIndex, SearchKind};
+use super::{SearchIndex, SearchKind};
 use crate::query::eval::code::Code;
 use crate::query::eval::search::{Function, SearchCall, Vector};
+use crate::query::source::QuerySource;
 use crate::types::{Error, Result};
 
 /// The indexes of vectors and of signs that a source has, each with its length.
 #[derive(Clone, Debug)]
-pub(in crate::query) struct VectorLengths(Arc<[(Arc<SearchIndex>, usize)]>);
+pub struct VectorLengths(Arc<[(Arc<SearchIndex>, usize)]>);
 
 impl VectorLengths {
     /// `None` if there is no such index among these.
-    pub(in crate::query) fn among(indexes: &[OpenIndex]) -> Option<VectorLengths> {
-        let with_length = |OpenIndex { index, .. }: &OpenIndex| match index.kind {
+    pub fn among(indexes: impl Iterator<Item = Arc<SearchIndex>>) -> Option<VectorLengths> {
+        let with_length = |index: Arc<SearchIndex>| match index.kind {
             SearchKind::Vector(length) | SearchKind::Signs(length) => {
-                Some((Arc::clone(index), length as usize))
+                Some((index, length as usize))
             }
             SearchKind::Text(_) => None,
         };
-        let found: Vec<_> = indexes.iter().filter_map(with_length).collect();
+        let found: Vec<_> = indexes.filter_map(with_length).collect();
         (!found.is_empty()).then(|| VectorLengths(found.into()))
+    }
+
+    /// Those of the indexes that `source` has built.
+    pub(in crate::query) fn of(source: &impl QuerySource) -> Result<Option<VectorLengths>> {
+        Ok(VectorLengths::among(source.search_indexes()?.into_iter().map(|open| open.index)))
     }
 
     /// Whether an index says that the vectors of `subject` have this length.

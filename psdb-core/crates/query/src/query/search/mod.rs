@@ -40,6 +40,7 @@ pub use index::{
     lambda_path,
 };
 pub use language::Language;
+pub use lengths::VectorLengths;
 pub use metric::Metric;
 
 use super::syntax::bind::{Room, bind};
