@@ -14,7 +14,6 @@ use super::{Done, Runner};
 use crate::output::Json;
 use crate::output::controls::one_line;
 use crate::output::simple::counted;
-use crate::settings::Format;
 
 impl Runner {
     pub(super) async fn write_one(&mut self, id: &DocumentId, spec: WriteSpec) -> Done {
@@ -56,34 +55,16 @@ impl Runner {
     /// It is no failure if nothing matches: a program that waits for jobs meets that all the time.
     pub(super) async fn write_first(&mut self, query: QuerySpec, spec: WriteSpec) -> Done {
         let command = if spec.edit == Edit::Delete { "find_and_delete" } else { "find_and_update" };
-        let document = self.documents()?.write_first(query.clone(), spec).await?;
+        let document = self.documents()?.write_first(query, spec).await?;
         if let Some(document) = document {
             return self.output.document(command, Some(document.to_json()), Vec::new());
         }
 
-        let skipped = self.skipped_by_find(query).await;
-        self.output.document(command, None, skipped.iter().flat_map(skipped_fields).collect())?;
+        let skipped = SkippedDocuments::default();
+        self.output.document(command, None, skipped_fields(&skipped))?;
         self.note_beside_json("note: no document matches");
-        let skipped = skipped.unwrap_or_default();
-        self.note_skipped(&skipped);
-        self.note_unknown_field(Doubt::after(0, &skipped)).await;
+        self.note_unknown_field(Doubt::NoResult).await;
         Ok(())
-    }
-
-    /// Asks on which documents the lambdas of `find_and_update` raise, since its answer omits it.
-    /// Returns `None` if that read fails, or if its answer would not be shown.
-    async fn skipped_by_find(&self, query: QuerySpec) -> Option<SkippedDocuments> {
-        if !self.skips_errors {
-            return Some(SkippedDocuments::default());
-        }
-        if self.output.is_quiet() && self.output.format() != Format::Json {
-            return None;
-        }
-        // Inside a transaction, a read that fails could abort it.
-        let documents = self.committed_documents()?;
-        let mut rows = documents.find(QuerySpec { limit: Some(1), ..query }).await.ok()?;
-        while rows.next().await.ok()?.is_some() {}
-        Some(rows.skipped())
     }
 
     pub(super) async fn write_all(&mut self, query: QuerySpec, spec: WriteSpec) -> Done {

@@ -205,21 +205,16 @@ fn an_interrupt_stops_the_query_on_the_shards() {
 
 /// A claim whose lambda raises does not look like an empty queue.
 #[test]
-fn a_claim_that_raises_fails_or_says_what_it_has_skipped() {
+fn a_claim_that_raises_fails_also_with_skip_errors() {
     let jobs = "create jobs\nuse jobs\ninsert {\"_id\": \"a\", \"state\": 1}\n";
     for claim in [
         "find_and_delete lambda d: not d['stat']",
         "find_and_update 'lambda d: True' {} sort 'lambda d: d[\"state\"] / 0'",
     ] {
-        let ran = run(&[], format!("{jobs}{claim}"));
-        assert!(ran.code == 1 && ran.err.contains("on document 'a'"), "{claim}: {}", ran.err);
-        let ran = run(&["--skip-errors", "-o", "json"], format!("{jobs}{claim}"));
-        let answer = &ran.objects()[3];
-        assert_eq!(
-            (&answer["document"], &answer["skipped"]),
-            (&Value::Null, &json!(1)),
-            "{answer}"
-        );
+        for options in [&[][..], &["--skip-errors"]] {
+            let ran = run(options, format!("{jobs}{claim}"));
+            assert!(ran.code == 1 && ran.err.contains("on document 'a'"), "{claim}: {}", ran.err);
+        }
     }
     let empty = run(&["-o", "json"], format!("{jobs}find_and_delete lambda d: d['state'] == 2"));
     assert_eq!(empty.objects()[3]["skipped"], 0);
